@@ -64,7 +64,11 @@ fetch_audits() {
 			run=$(basename "$(dirname "$audit")")
 			# The node chooses the name, and other programs could take it for an option.
 			case $run in '' | -* | *[!A-Za-z0-9-]*) continue ;; esac
-			[ -e "audits/$1/$run.tar.gz" ] || on "$1" cat "$audit" </dev/null >"audits/$1/$run.tar.gz"
+			on "$1" cat "$audit" </dev/null >"$work/audit"
+			copy=audits/$1/$run
+			# After a rollback, a run has a second audit. The node must not replace the first.
+			[ ! -e "$copy.tar.gz" ] || cmp -s "$work/audit" "$copy.tar.gz" || copy=$copy.$(sha256sum <"$work/audit" | cut -c 1-16)
+			[ -e "$copy.tar.gz" ] || mv "$work/audit" "$copy.tar.gz"
 		done
 }
 

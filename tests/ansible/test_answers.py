@@ -56,7 +56,7 @@ class AnswersOfNodes(unittest.TestCase):
             names = ("audits/known.tar.gz", "audits/new.tar.gz", "audits/other", "audits/../x.tar.gz", "work/y.tar.gz")
             rescue_kit.ActionModule.keep_audits(action, dict.fromkeys(names, b"second"))
             written = {file.name: file.read_text() for file in pathlib.Path(audits).iterdir()}
-        self.assertEqual(written, {"known.tar.gz": "first", "new.tar.gz": "second"})
+        self.assertEqual(written, {"known.tar.gz": "first", "known.16367aacb67a4a01.tar.gz": "second", "new.tar.gz": "second"})
 
     def test_messages_have_no_escape_sequences(self):
         self.assertEqual(rescue_kit.last_line("first\nno \x1b[2J memory\n"), "no \N{REPLACEMENT CHARACTER}[2J memory")

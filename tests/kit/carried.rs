@@ -66,6 +66,11 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
     fs::write(odd.join("audit.tar.gz"), "").unwrap();
     assert!(rescue().contains("nothing to do"));
     assert_eq!(audits().len(), 1);
+    let first = fs::read(audit).unwrap();
+    node.run(&["rollback", "--yes"]).exits(0);
+    rescue();
+    assert_eq!(audits().len(), 3, "the run, its rollback, the next run");
+    assert_eq!(fs::read(audit).unwrap(), first);
 }
 
 #[test]

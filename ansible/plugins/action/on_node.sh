@@ -4,7 +4,7 @@
 # usage: sh on_node.sh service|session RUNS KNOWN...
 #
 #   service   a command that does not end with the login session, whose end may be a lost connection
-#   RUNS      a directory of runs, or nothing; the archive gets their audits, except those of the runs KNOWN
+#   RUNS      a directory of runs, or nothing; the archive gets their audits, except those whose SHA-256 begins with one of KNOWN
 set -u
 umask 077
 here=$PWD how=$1 runs=$2
@@ -24,11 +24,12 @@ fi </dev/null >start 2>&1
 status=$?
 
 for audit in ${runs:+"$runs"/*/audit.tar.gz}; do
+	[ -e "$audit" ] || continue
 	run=${audit%/*}
 	run=${run##*/}
 	case " $* " in
-	*" $run "*) ;;
-	*) [ ! -e "$audit" ] || cp "$audit" "audits/$run.tar.gz" ;;
+	*" $(sha256sum <"$audit" | cut -c 1-16) "*) ;;
+	*) cp "$audit" "audits/$run.tar.gz" ;;
 	esac
 done
 tar -czf - . | base64

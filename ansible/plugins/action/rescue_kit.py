@@ -147,21 +147,23 @@ class ActionModule(ActionBase):
 
     def keep_audits(self, left):
         """Writes the audits that came from the node. Their names come from there, too, so only names of audits count, and a node cannot
-        replace an audit that is here already."""
+        replace an audit that is here already. After a rollback, a run has a second audit."""
         for name, content in left.items():
             if AUDIT.fullmatch(name) and self.options["audits"]:
                 self.audits().mkdir(parents=True, exist_ok=True)
                 audit = self.audits() / pathlib.PurePosixPath(name).name
+                if audit.exists() and audit.read_bytes() != content:
+                    audit = audit.with_name(audit.name.replace(".", f".{short_digest(content)}.", 1))
                 if not audit.exists():
                     audit.write_bytes(content)
 
     def wanted_audits(self, flags):
-        """The directory of runs on the node, and the runs whose audits are here already."""
+        """The directory of runs on the node, and the digests of the audits that are here already."""
         if not self.options["audits"] or self._task.check_mode:
             return [""]
         state = pathlib.PurePosixPath(flags.get("state_dir", "/var/lib/rescue-kit"))
         runs = pathlib.PurePosixPath(flags.get("root", "/"), str(state).lstrip("/"), "runs")
-        return [str(runs), *(file.name.removesuffix(".tar.gz") for file in self.audits().glob("*.tar.gz"))]
+        return [str(runs), *(short_digest(file.read_bytes()) for file in self.audits().glob("*.tar.gz"))]
 
     def audits(self):
         """The directory of this host's audits on the controller."""
@@ -170,6 +172,11 @@ class ActionModule(ActionBase):
     def shell(self, line, stdin=b"\n"):
         """Runs a line of shell on the node. With an empty stdin, ssh would ask for a terminal, which mixes stdout and stderr."""
         return self._low_level_execute_command(line, in_data=stdin)
+
+
+def short_digest(content):
+    """The first 16 digits of the SHA-256."""
+    return hashlib.sha256(content).hexdigest()[:16]
 
 
 def digest_of(file):
