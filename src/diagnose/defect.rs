@@ -245,6 +245,30 @@ pub fn of_credential(
     defects
 }
 
+/// A CA below the trusted one, whose certificate is in the file of a leaf.
+pub struct Intermediate<'a> {
+    /// The id of the trusted CA and a short digest, so that it is the same on all nodes: `ca/1f0c33a9`.
+    pub id: String,
+    pub cert: &'a Cert,
+    /// The first leaf that needs it.
+    pub leaf: &'a CredentialState,
+}
+
+/// The intermediate CAs that the node's leaves need. They can expire before these.
+pub fn intermediates(inventory: &Inventory) -> Vec<Intermediate<'_>> {
+    let mut all: Vec<Intermediate> = Vec::new();
+    for leaf in &inventory.credentials {
+        let chain = issuers(leaf, inventory);
+        for cert in chain.split_last().map_or(&[][..], |(_, between)| between) {
+            if all.iter().all(|known| known.cert != *cert) {
+                let id = format!("{}/{:.8}", leaf.signer, cert.sha256().to_string());
+                all.push(Intermediate { id, cert, leaf });
+            }
+        }
+    }
+    all
+}
+
 /// The certificates with which clients check the leaf: the intermediates in its file, then the trusted one.
 fn issuers<'a>(credential: &'a CredentialState, inventory: &'a Inventory) -> Vec<&'a Cert> {
     let authority = inventory.authority(&credential.signer);

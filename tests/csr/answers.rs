@@ -261,6 +261,16 @@ fn an_expired_intermediate_is_seen_after_the_installation() {
     };
     verify("+32 days").prints(expired);
     assert!(!verify("+28 days").stdout.contains(expired));
+    let seen = trip.node.json(&["inspect"]);
+    let mut rows = seen["certificates"].as_array().unwrap().iter();
+    let row = rows.find(|row| row["subject"] == "CN=Issuing CA").unwrap();
+    let id = row["id"].as_str().unwrap();
+    trip.node.run(&["inspect"]).prints(id);
+    trip.node.run(&["handover"]).prints(id);
+    let metric = format!("not_after_seconds{{id=\"{id}\"");
+    trip.node
+        .run(&["inspect", "--output", "prometheus"])
+        .prints(&metric);
 }
 
 /// The newest request counts: it may ask for names that were added since.

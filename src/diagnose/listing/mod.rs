@@ -89,7 +89,21 @@ pub fn rows(inventory: &Inventory, renew_before: RenewBefore) -> Vec<Row> {
         .found
         .iter()
         .flat_map(|f| of_found(f, inventory.at, renew_before));
-    authorities.chain(credentials).chain(found).collect()
+    let intermediates = defect::intermediates(inventory).into_iter().map(|ca| {
+        let row = blank(
+            &ca.id,
+            ca.leaf.path(),
+            RowKind::Ca,
+            Some(ca.cert),
+            inventory.at,
+        );
+        Row {
+            signer: Some(ca.leaf.signer.clone()),
+            ..with_validity(row, ca.cert, inventory.at, renew_before)
+        }
+    });
+    let cas = authorities.chain(intermediates);
+    cas.chain(credentials).chain(found).collect()
 }
 
 fn of_authority(
@@ -188,10 +202,8 @@ fn of_found(found: &Found, now: Utc, renew_before: RenewBefore) -> Vec<Row> {
             _ if cert.is_ca => RowKind::Ca,
             _ => RowKind::Leaf,
         };
-        let mut row = blank(&id, &found.path, kind, Some(cert), now);
-        let defect = defect::validity(cert, now, renew_before);
-        row.status = defect.as_ref().map_or(Status::Ok, defect::Defect::status);
-        row.defects = defect.iter().map(|d| d.text(now)).collect();
+        let row = blank(&id, &found.path, kind, Some(cert), now);
+        let mut row = with_validity(row, cert, now, renew_before);
         row.signer = cert.self_issued().then(|| "self".to_owned());
         with_meta(row, found.meta.as_ref())
     };
@@ -223,6 +235,13 @@ fn blank(id: &str, path: &Path, kind: RowKind, cert: Option<&Cert>, now: Utc) ->
         defects: Vec::new(),
         signer: None,
     }
+}
+
+fn with_validity(mut row: Row, cert: &Cert, now: Utc, renew_before: RenewBefore) -> Row {
+    let defect = defect::validity(cert, now, renew_before);
+    row.status = defect.as_ref().map_or(Status::Ok, defect::Defect::status);
+    row.defects = defect.iter().map(|d| d.text(now)).collect();
+    row
 }
 
 fn with_file(row: Row, path: &Path, inventory: &Inventory) -> Row {

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use crate::diagnose::defect::{self, Intermediate};
 use crate::diagnose::listing::RowKind;
 use crate::node::inventory::{AuthorityState, CredentialState, Inventory, Placement};
 use crate::node::profile::Profile;
@@ -135,6 +136,8 @@ impl Cluster {
     pub fn of(inventory: &Inventory, profile: &Profile, version: Option<String>) -> Self {
         let authorities = inventory.authorities.iter();
         let authorities = authorities.filter_map(|a| end_of_authority(a, profile));
+        let intermediates = defect::intermediates(inventory).into_iter();
+        let authorities = authorities.chain(intermediates.map(end_of_intermediate));
         let credentials = inventory.credentials.iter();
         let credentials = credentials.filter_map(|c| end_of_credential(c, inventory, profile));
         let apiserver = profile.component.get("kube-apiserver");
@@ -229,6 +232,18 @@ fn end_of_authority(authority: &AuthorityState, profile: &Profile) -> Option<End
         breaks: breaks.cloned().unwrap_or_default(),
         mend: mend.to_owned(),
     })
+}
+
+fn end_of_intermediate(ca: Intermediate) -> End {
+    End {
+        id: ca.id,
+        path: ca.leaf.path().display().to_string(),
+        kind: RowKind::Ca,
+        not_before: ca.cert.not_before,
+        not_after: ca.cert.not_after,
+        breaks: "all certificates that this intermediate CA signed are refused".to_owned(),
+        mend: "rescue-kit csr generate --out DIR".to_owned(),
+    }
 }
 
 fn end_of_credential(
