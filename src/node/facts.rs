@@ -4,6 +4,32 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+/// The key of sentences about files that flags name, and that their components cannot use.
+pub const UNUSABLE: &str = "unusable";
+/// The prefix of the numeric user as which a component runs: `user:COMPONENT`.
+pub const USER: &str = "user:";
+
+/// Suffixes of flags that name a file which the component needs to start.
+const INPUTS: [&str; 9] = [
+    "-file",
+    "cafile",
+    "certfile",
+    "keyfile",
+    "-certificate",
+    "-key",
+    "kubeconfig",
+    "-certificate-authority",
+    "config",
+];
+/// Flags with such a suffix whose file may be missing.
+const OPTIONAL: [&str; 2] = ["bootstrap-kubeconfig", "audit-policy-file"];
+
+/// Whether a flag with this value names a file that its component needs to start.
+pub fn is_input(flag: &str, value: &str) -> bool {
+    let is_named = |name: String| INPUTS.iter().any(|ending| name.ends_with(ending));
+    value.starts_with('/') && is_named(flag.to_lowercase()) && !OPTIONAL.contains(&flag)
+}
+
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Fact {
     pub value: String,
@@ -38,6 +64,17 @@ impl Facts {
 
     pub fn first(&self, key: &str) -> Option<&Fact> {
         self.all(key).first()
+    }
+
+    /// The files that components need to start: component, flag and path.
+    pub fn inputs(&self) -> impl Iterator<Item = (&str, &str, &Fact)> {
+        let flags = self.iter().filter_map(|(key, values)| {
+            let (component, flag) = key.strip_prefix("flag:")?.split_once(':')?;
+            Some(values.iter().map(move |fact| (component, flag, fact)))
+        });
+        flags
+            .flatten()
+            .filter(|(_, flag, fact)| is_input(flag, &fact.value))
     }
 
     /// All keys with their values, sorted by key.

@@ -29,6 +29,15 @@ pub fn accounts(text: &[u8]) -> Vec<Account> {
     text.lines().filter_map(account).collect()
 }
 
+/// The number of a user, who may have no home.
+pub fn uid(text: &[u8], name: &str) -> Option<u32> {
+    let text = String::from_utf8_lossy(text);
+    let line = text
+        .lines()
+        .find(|line| line.split(':').next() == Some(name))?;
+    line.split(':').nth(2)?.parse().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,8 +6,29 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
+use crate::node::facts::is_input;
+
 /// Names and values of flags in the order of the file. Paths are those on the host, not in the container.
 pub type Flags = Vec<(String, String)>;
+
+/// What a manifest or a configuration file says about its component.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    pub flags: Flags,
+    /// The flags that name a file which the container does not get from the host.
+    pub unmounted: Flags,
+    /// `runAsUser`.
+    pub user: Option<u32>,
+}
+
+impl From<Flags> for Settings {
+    fn from(flags: Flags) -> Self {
+        Self {
+            flags,
+            ..Self::default()
+        }
+    }
+}
 
 #[derive(Deserialize)]
 struct Pod {
@@ -30,6 +51,14 @@ struct Spec {
     containers: Vec<Container>,
     #[serde(default)]
     volumes: Vec<Volume>,
+    #[serde(default, rename = "securityContext")]
+    security: Option<Security>,
+}
+
+#[derive(Deserialize)]
+struct Security {
+    #[serde(default, rename = "runAsUser")]
+    user: Option<u32>,
 }
 
 #[derive(Deserialize)]
@@ -46,6 +75,8 @@ struct Container {
     env: Vec<Variable>,
     #[serde(default, rename = "volumeMounts")]
     mounts: Vec<Mount>,
+    #[serde(default, rename = "securityContext")]
+    security: Option<Security>,
 }
 
 #[derive(Deserialize)]
@@ -183,6 +214,20 @@ impl Pod {
         let named = containers.find(|container| container.name == self.metadata.name);
         named.or_else(|| self.spec.containers.first())
     }
+
+    /// Whether the innermost mount above a path of the container is one of the host.
+    fn has_from_host(&self, container: &Container, path: &str) -> bool {
+        let above = container
+            .mounts
+            .iter()
+            .filter(|mount| Path::new(path).starts_with(&mount.path));
+        above
+            .max_by_key(|mount| mount.path.len())
+            .is_some_and(|mount| {
+                let mut volumes = self.spec.volumes.iter();
+                volumes.any(|volume| volume.name == mount.name && volume.host.is_some())
+            })
+    }
 }
 
 /// Where the paths in the container of a static pod are on the host.
@@ -230,6 +275,10 @@ impl Mounts {
 
 /// Reads the flags of a static pod's component. Paths below a volume mount are translated to the host's.
 pub fn pod_flags(text: &[u8]) -> Result<Flags, ManifestError> {
+    Ok(pod_settings(text)?.flags)
+}
+
+pub fn pod_settings(text: &[u8]) -> Result<Settings, ManifestError> {
     let pod: Pod = parse(text)?;
     let Some(container) = pod.component() else {
         return Err(ManifestError::NoContainer);
@@ -247,10 +296,18 @@ pub fn pod_flags(text: &[u8]) -> Result<Flags, ManifestError> {
             flags.push((flag, value.clone()));
         }
     }
-    Ok(flags
-        .into_iter()
-        .map(|(name, value)| (name, on_host(&value, &mounts)))
-        .collect())
+    let unmounted = flags
+        .iter()
+        .filter(|(flag, value)| is_input(flag, value) && !pod.has_from_host(container, value));
+    let mut contexts = container.security.iter().chain(&pod.spec.security);
+    Ok(Settings {
+        unmounted: unmounted.cloned().collect(),
+        user: contexts.find_map(|context| context.user),
+        flags: flags
+            .into_iter()
+            .map(|(name, value)| (name, on_host(&value, &mounts)))
+            .collect(),
+    })
 }
 
 /// The words of a container's command, or of the script that it gives to a shell: `sh -c "exec etcd --name=cp1"`.

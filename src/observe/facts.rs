@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 
 use crate::host::fs::StoreError;
 use crate::host::systemd;
-use crate::node::facts::Facts;
+use crate::node::facts::{Facts, UNUSABLE, USER};
 use crate::node::inventory::{CredentialState, Placement};
 use crate::node::location::Observed;
+use crate::node::passwd;
 use crate::node::profile::discovered::{MOUNT, WEBHOOK};
 use crate::node::profile::secrets::PAUSED;
 use crate::node::profile::{Profile, source};
-use crate::node::static_pod::{self, Flags, ManifestError, Mounts};
+use crate::node::static_pod::{self, Flags, ManifestError, Mounts, Settings};
 use crate::node::unit_file::{self, Service};
 use crate::observe::reader::Reader;
 
@@ -50,7 +51,7 @@ pub(super) fn from_component(
     };
     let none = Mounts::default();
     if let Some(path) = &component.manifest {
-        from_file(reader, (id, path), static_pod::pod_flags, &none, facts)?;
+        from_file(reader, (id, path), static_pod::pod_settings, &none, facts)?;
     }
     if let Some(unit) = &component.unit {
         from_unit(reader, id, unit, facts)?;
@@ -59,7 +60,7 @@ pub(super) fn from_component(
         let read = |text: &[u8]| {
             let mut flags = unit_file::variable_flags(id, text);
             flags.extend(static_pod::env_flags(text));
-            Ok(flags)
+            Ok(flags.into())
         };
         from_file(reader, (id, path), read, &none, facts)?;
     }
@@ -76,7 +77,7 @@ pub(super) fn from_component(
         from_file(
             reader,
             (id, &path),
-            static_pod::config_flags,
+            |text| static_pod::config_flags(text).map(Settings::from),
             &mounts,
             facts,
         )?;
@@ -184,16 +185,26 @@ fn mounts_of(reader: &Reader, profile: &Profile, id: &str) -> Result<Mounts, Sto
 fn from_file(
     reader: &Reader,
     (id, path): (&str, &str),
-    read: impl Fn(&[u8]) -> Result<Flags, ManifestError>,
+    read: impl Fn(&[u8]) -> Result<Settings, ManifestError>,
     mounts: &Mounts,
     facts: &mut Facts,
 ) -> Result<(), StoreError> {
     let Observed::Present(text) = reader.bytes(Path::new(path))? else {
         return Ok(());
     };
-    match reader.flags(id, path, &text, read) {
-        Ok(flags) => {
-            let flags = flags.into_iter();
+    match reader.settings(id, path, &text, read) {
+        Ok(settings) => {
+            if let Some(user) = settings.user {
+                facts.add(format!("{USER}{id}"), user.to_string(), path);
+            }
+            // A running component shows whether it has its files.
+            if let Some((flag, file)) = settings.unmounted.first().filter(|_| !reader.is_live()) {
+                let text = format!(
+                    "--{flag} of {id} names {file}, which its pod does not mount from the host"
+                );
+                facts.add(UNUSABLE, text, path);
+            }
+            let flags = settings.flags.into_iter();
             let flags = flags.map(|(flag, value)| (flag, mounts.on_host(&value)));
             add(
                 facts,
@@ -243,6 +254,9 @@ fn from_unit(reader: &Reader, id: &str, unit: &str, facts: &mut Facts) -> Result
         let why = format!("ExecStart= of {file}");
         facts.add(format!("{PROGRAM}{unit}"), program, why);
     }
+    if let Some(user) = user_of(reader, &service)? {
+        facts.add(format!("{USER}{id}"), user.to_string(), file.as_str());
+    }
     let mut variables = Vec::new();
     for pattern in &service.environment_files {
         let files = if pattern.contains('*') {
@@ -268,6 +282,18 @@ fn from_unit(reader: &Reader, id: &str, unit: &str, facts: &mut Facts) -> Result
         add(facts, id, flags, &format!("of the running {unit}"));
     }
     Ok(())
+}
+
+/// The number of the unit's `User=`.
+fn user_of(reader: &Reader, service: &Service) -> Result<Option<u32>, StoreError> {
+    let Some(user) = &service.user else {
+        return Ok(None);
+    };
+    let known = reader.glance(Path::new("/etc/passwd"))?;
+    let known = known
+        .present()
+        .and_then(|(_, text)| passwd::uid(text, user));
+    Ok(user.parse().ok().or(known))
 }
 
 /// The flags of the unit's main process, found by the PID that systemd reports.

@@ -4,6 +4,7 @@ pub mod clients;
 mod clock;
 mod facts;
 mod found;
+mod inputs;
 pub(crate) mod live;
 mod reader;
 
@@ -109,6 +110,10 @@ pub fn observe(
         id: identity(&reader, &facts, &authorities)?,
     };
     let known = reader.paths();
+    if !disk.is_live() {
+        inputs::missing(&reader, &profile.anchor, &known, &mut facts)?;
+        inputs::other_cas(&reader, &authorities, &credentials, &mut facts)?;
+    }
     let found = if look.search {
         found::search(&reader, profile, &known)?
     } else {

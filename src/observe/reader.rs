@@ -14,7 +14,7 @@ use crate::host::fs::disk::{self, Disk};
 use crate::node::inventory::{KeyFacts, PublicKey};
 use crate::node::location::{Blob, Kind, Meta, Observed, Place, Version};
 use crate::node::secret_manifest::Secret;
-use crate::node::static_pod::{Flags, ManifestError};
+use crate::node::static_pod::{ManifestError, Settings};
 use crate::observe::{key_facts, place};
 use crate::pki::cert::Cert;
 use crate::pki::digest::Digest;
@@ -26,7 +26,7 @@ type Bytes = Zeroizing<Vec<u8>>;
 
 /// The flags of each component in each file, with the digest of its content. Most of a look would be spent on parsing the same
 /// manifests again.
-pub type KnownFlags = Arc<Mutex<BTreeMap<(String, String), (Digest, Flags)>>>;
+pub type KnownFlags = Arc<Mutex<BTreeMap<(String, String), (Digest, Settings)>>>;
 
 pub(super) struct Reader<'a> {
     disk: &'a Disk,
@@ -84,24 +84,24 @@ impl<'a> Reader<'a> {
         self.odd.borrow().contains(path)
     }
 
-    /// The flags of a component in a file with this content.
-    pub(super) fn flags(
+    /// The settings of a component in a file with this content.
+    pub(super) fn settings(
         &self,
         id: &str,
         path: &str,
         text: &[u8],
-        parse: impl Fn(&[u8]) -> Result<Flags, ManifestError>,
-    ) -> Result<Flags, ManifestError> {
+        parse: impl Fn(&[u8]) -> Result<Settings, ManifestError>,
+    ) -> Result<Settings, ManifestError> {
         let (place, digest) = ((id.to_owned(), path.to_owned()), Digest::of(text));
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((former, flags)) = known.get(&place)
+        if let Some((former, settings)) = known.get(&place)
             && *former == digest
         {
-            return Ok(flags.clone());
+            return Ok(settings.clone());
         }
-        let flags = parse(text)?;
-        known.insert(place, (digest, flags.clone()));
-        Ok(flags)
+        let settings = parse(text)?;
+        known.insert(place, (digest, settings.clone()));
+        Ok(settings)
     }
 
     /// Reads a file without recording its version: no plan depends on it.

@@ -550,7 +550,8 @@ impl Draft {
                     self.refusals.push(refusal);
                     return;
                 }
-                self.replace(&credential.id, replacements, inventory);
+                let owner = issued.owner();
+                self.replace_for(owner, &credential.id, replacements, inventory);
                 self.phases.stage.push(stage);
                 let sharing = inventory.sharing(credential);
                 self.changed.extend(sharing.map(|other| other.id.clone()));
@@ -663,6 +664,17 @@ impl Draft {
 
     /// Appends the replacements as numbered steps.
     fn replace(&mut self, credential: &str, replacements: Vec<Replacement>, inventory: &Inventory) {
+        self.replace_for(inventory.owner, credential, replacements, inventory);
+    }
+
+    /// The same, with the owner of the files that do not exist yet.
+    fn replace_for(
+        &mut self,
+        owner: Option<(u32, u32)>,
+        credential: &str,
+        replacements: Vec<Replacement>,
+        inventory: &Inventory,
+    ) {
         for Replacement {
             at,
             parts,
@@ -690,10 +702,7 @@ impl Draft {
                 .unwrap_or(Observed::Absent);
             let meta = match &expect {
                 Observed::Present(version) if !version.is_blank() => MetaPlan::Keep,
-                _ => MetaPlan::Create {
-                    mode,
-                    owner: inventory.owner,
-                },
+                _ => MetaPlan::Create { mode, owner },
             };
             self.phases.commit.push(Commit {
                 id: Phase::Commit.after(self.phases.commit.len()),

@@ -13,7 +13,7 @@ use crate::node::template;
 use crate::pki::cert::Cert;
 use crate::pki::cert_template::Template;
 use crate::pki::key::{KeyAlgorithm, KeyForm};
-use crate::pki::name::Attribute;
+use crate::pki::name::{Attribute, quoted};
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 use crate::plan::step::{KeyPlan, Origin, Recipe, Slot, Source, Stage};
@@ -46,6 +46,7 @@ pub fn recipe(
     let over = policy.templates.get(&credential.id);
     let (origin, mut add) = origin(credential, inventory, profile, rule, policy)?;
     add.extend(names_to_add(credential, policy, over, &origin));
+    refuse_chosen_names(credential, inventory, profile, policy, &origin)?;
     let names = every_name(credential, &origin, &add);
     let wished = over
         .and_then(|t| t.expiry)
@@ -300,6 +301,46 @@ fn vouched(
     } else {
         Vouched::Names
     }
+}
+
+/// Refuses new names that only the configuration in a copied tree asks for, unless the CA is etcd's own. With the name of the API
+/// server and the cluster's CA, a machine that has no administrator's credential could stand in for the API server.
+fn refuse_chosen_names(
+    credential: &CredentialState,
+    inventory: &Inventory,
+    profile: &Profile,
+    policy: &Policy,
+    origin: &Origin,
+) -> Result<(), Finding> {
+    let signs_for_others = inventory.authority(&credential.signer).is_some_and(|ca| {
+        let name = ca.cert().and_then(|cert| cert.subject.common_name());
+        ca.key.present().is_some() && name.as_deref() != Some("etcd-ca")
+    });
+    if inventory.scope != Scope::Files || !profile.admin.is_empty() || !signs_for_others {
+        return Ok(());
+    }
+    let mut known: Vec<&San> = asked_names(credential, policy).collect();
+    known.extend(match origin {
+        Origin::Old(cert) => &cert.sans,
+        Origin::New(template) => &template.hosts,
+    });
+    let wanted = credential.wanted.iter().map(|name| &name.san);
+    let new = wanted.filter(|name| !known.iter().any(|known| known.covers(name)));
+    let new: Vec<String> = new.map(ToString::to_string).collect();
+    if new.is_empty() {
+        return Ok(());
+    }
+    let why = format!(
+        "would get names that only the copied files ask for: {}",
+        new.join(", ")
+    );
+    let flag = |name| format!(" --san {}", quoted(&format!("{}={name}", credential.id)));
+    let flags: String = new.iter().map(flag).collect();
+    let hint = format!("if all are names of that machine, and of no other:{flags}");
+    Err(Finding {
+        code: Code::NamesMissing,
+        ..refusal(credential, &why, &hint)
+    })
 }
 
 /// The profile's template, with the common name and groups filled in.

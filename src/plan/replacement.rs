@@ -1,7 +1,9 @@
 //! Lists the files that get a newly issued certificate and key, in the order in which they are written.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use crate::node::facts::USER;
 use crate::node::inventory::{CredentialState, Inventory, Placement};
 use crate::node::location::{Observed, Place};
 use crate::node::profile::Profile;
@@ -154,6 +156,29 @@ impl Issued<'_> {
             Replacement::entry(&target, part, self.mode(0), "new certificate and key"),
             Replacement::entry(path, (Slot::Entry, link), 0o777, "link to the new file"),
         ]
+    }
+
+    /// The owner of files that are created. A component that does not run as root must be able to read its key.
+    pub(super) fn owner(&self) -> Option<(u32, u32)> {
+        let readers = self.profile.consumer.iter().filter(|consumer| {
+            let mut sharing = self.inventory.sharing(self.credential);
+            sharing.any(|one| consumer.uses.contains_key(&one.id))
+        });
+        let users = readers.filter_map(|consumer| {
+            let user = self
+                .inventory
+                .facts
+                .first(&format!("{USER}{}", consumer.id))?;
+            user.value
+                .parse()
+                .ok()
+                .filter(|uid| ![0, u32::MAX].contains(uid))
+        });
+        let users: BTreeSet<u32> = users.collect();
+        match (self.inventory.owner, users.first()) {
+            (Some((0, gid)), Some(uid)) if users.len() == 1 => Some((*uid, gid)),
+            (owner, _) => owner,
+        }
     }
 
     fn staged(&self) -> Source {

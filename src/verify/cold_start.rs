@@ -1,6 +1,6 @@
 //! Checks whether this node's components would start after a power cut, without touching the running ones.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::diagnose::defect::RenewBefore;
 use crate::host::systemd;
@@ -9,21 +9,6 @@ use crate::node::location::Kind;
 use crate::node::profile::{RestartKind, Role};
 use crate::node::static_pod;
 use crate::observe::clients::{Access, ClientError, with_causes};
-
-/// Suffixes of flags that name a file which the component needs to start.
-const INPUTS: [&str; 9] = [
-    "-file",
-    "cafile",
-    "certfile",
-    "keyfile",
-    "-certificate",
-    "-key",
-    "kubeconfig",
-    "-certificate-authority",
-    "config",
-];
-/// Flags with such a suffix whose file may be missing.
-const OPTIONAL: [&str; 2] = ["bootstrap-kubeconfig", "audit-policy-file"];
 
 pub fn rehearse(access: &Access) -> Vec<Check> {
     let mut checks = credentials(access);
@@ -113,31 +98,22 @@ fn pods(access: &Access) -> Vec<Check> {
 
 /// Checks that every file exists that a flag names; a component exits without it.
 fn inputs(access: &Access) -> Vec<Check> {
-    let flags = access.inventory.facts.iter().filter_map(|(key, values)| {
-        let (component, flag) = key.strip_prefix("flag:")?.split_once(':')?;
-        let name = flag.to_lowercase();
-        let is_input = INPUTS.iter().any(|ending| name.ends_with(ending));
-        (is_input && !OPTIONAL.contains(&flag)).then_some((component, flag, values))
+    let inputs = access.inventory.facts.inputs();
+    let checks = inputs.map(|(component, flag, fact)| {
+        let real = access.disk.real_path(Path::new(&fact.value)).ok().flatten();
+        let kind = real.and_then(|real| access.disk.kind(&real).ok()?.present().copied());
+        let why = match kind {
+            Some(Kind::File) => None,
+            Some(_) => Some(format!("{} is not a file", fact.value)),
+            None => Some(format!("{} does not exist", fact.value)),
+        };
+        Check::new(
+            CheckKind::ColdStart,
+            &format!("--{flag} of {component}"),
+            why,
+        )
     });
-    let mut checks = Vec::new();
-    for (component, flag, values) in flags {
-        for value in values.iter().filter(|fact| fact.value.starts_with('/')) {
-            let path = PathBuf::from(&value.value);
-            let real = access.disk.real_path(&path).ok().flatten();
-            let kind = real.and_then(|real| access.disk.kind(&real).ok()?.present().copied());
-            let why = match kind {
-                Some(Kind::File) => None,
-                Some(_) => Some(format!("{} is not a file", value.value)),
-                None => Some(format!("{} does not exist", value.value)),
-            };
-            checks.push(Check::new(
-                CheckKind::ColdStart,
-                &format!("--{flag} of {component}"),
-                why,
-            ));
-        }
-    }
-    checks
+    checks.collect()
 }
 
 /// Checks the signer's certificate file: if it contains two certificates, the controller manager exits as soon as it gets its

@@ -9,6 +9,7 @@ use serde::Serialize;
 use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{self, Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
+use crate::node::facts::UNUSABLE;
 use crate::node::inventory::{AuthorityState, Inventory, Scope};
 use crate::node::live_state::{Check, CheckKind, Outcome};
 use crate::node::profile::Profile;
@@ -85,6 +86,7 @@ pub fn judge(
         .collect();
     reasons.extend(judge.remarks());
     reasons.extend(judge.manifests());
+    reasons.extend(judge.inputs());
     reasons.sort_by_key(|reason| reason.concern);
     // What the components report follows from their broken certificates.
     let cause = reasons
@@ -179,6 +181,17 @@ impl Judge<'_> {
         missing.chain(odd).map(reason).collect()
     }
 
+    /// The files that flags name in a copied tree, and that their components could not use.
+    fn inputs(&self) -> impl Iterator<Item = Reason> {
+        let facts = self.inventory.facts.all(UNUSABLE).iter();
+        facts.map(|fact| Reason {
+            concern: Concern::Other,
+            subject: "flags".to_owned(),
+            text: fact.value.clone(),
+            remedy: "correct the flag, or restore the file: rescue-kit backup list".into(),
+        })
+    }
+
     fn reason(&self, check: &Check) -> Option<Reason> {
         let (why, concern) = match &check.outcome {
             Outcome::Pass => return None,
@@ -255,18 +268,31 @@ impl Judge<'_> {
         consumers.any(|consumer| consumer.uses.keys().any(is_it))
     }
 
-    /// Whether the operator left out what the node lacks: a broken certificate that the run did not touch, or the restart of a
+    /// Whether the operator left out all that the node lacks: broken certificates that the run did not touch, or the restart of a
     /// component.
     fn is_left_out(&self, verification: &Verification) -> bool {
         let Some(plan) = self.plan else { return false };
-        let mut checks = verification.checks.iter();
-        let is_left = |check: &Check| {
-            check.kind.is_of_files()
-                && matches!(check.outcome, Outcome::Fail(_))
-                && !self.is_of_task(check)
-        };
+        let checks = verification.checks.iter();
+        let broken = checks
+            .filter(|check| check.kind.is_of_files() && matches!(check.outcome, Outcome::Fail(_)));
+        let (left, others): (Vec<&Check>, Vec<&Check>) =
+            broken.partition(|check| self.is_for_later(&check.subject, plan));
         let mut remaining = plan.remaining.iter();
-        checks.any(is_left) || remaining.any(|left| self.profile.consumer(&left.consumer).is_some())
+        let awaits_restart = remaining.any(|left| self.profile.consumer(&left.consumer).is_some());
+        let stops_node = |check: &&Check| self.concern(check) == Concern::Node;
+        !others.iter().any(stops_node) && (awaits_restart || !left.is_empty())
+    }
+
+    /// Whether the operator excluded this certificate, or asked for something else than its renewal, such as a rotation.
+    fn is_for_later(&self, id: &str, plan: &Plan) -> bool {
+        match self.inventory.credential(id) {
+            Some(credential) => !credential.external || !plan.policy.selects(id),
+            None => self.inventory.authority(id).is_some_and(|ca| {
+                let is_excluded = |id: &str| !plan.policy.selects(id);
+                let mut leaves = self.inventory.credentials.iter();
+                is_excluded(id) || leaves.any(|leaf| ca.is(&leaf.signer) && is_excluded(&leaf.id))
+            }),
+        }
     }
 
     /// What stops working without this certificate, from the profile.

@@ -206,8 +206,20 @@ fn the_certificate_of_another_server_is_not_renewed_for_a_copy_without_its_key()
     node.write(&format!("{PKI}/etcd/ca.key"), key);
     let foreign = cluster.read(&format!("{PKI}/apiserver.crt"));
     node.write(&format!("{PKI}/etcd/server.crt"), foreign);
-    node.run(&["run", "--profile", "kubeadm-etcd", "--yes"])
-        .exits(0);
+    let mut words = vec!["run", "--profile", "kubeadm-etcd", "--yes"];
+    // Its manifest could name the API server, too.
+    node.run(&words)
+        .exits(5)
+        .says("would get names that only the copied files ask for");
+    let said = node.json(&words);
+    for refusal in said["error"]["refusals"].as_array().unwrap() {
+        let hint = refusal["hint"].as_str().unwrap().split(' ');
+        words.extend(
+            hint.skip_while(|word| *word != "--san")
+                .map(|word| word.trim_matches('\'')),
+        );
+    }
+    node.run(&words).exits(0);
     let cert = x509(&node.path(&format!("{PKI}/etcd/server.crt")), &["-text"]);
     assert!(!cert.contains("DNS:kubernetes"), "{cert}");
 }
@@ -293,4 +305,71 @@ fn printed_commands_quote_the_root() {
     let said = run(&["--root", root.to_str().unwrap(), "run", "--yes"], &[]).exits(0);
     fs::rename(&root, &node.root).unwrap();
     said.prints(&quoted);
+}
+
+#[test]
+fn a_run_fails_if_the_node_lacks_what_the_operator_did_not_leave_out() {
+    for flags in [&[][..], &["--skip", "admin.conf"]] {
+        let node = Node::real("p256", "expired");
+        node.remove(&format!("{PKI}/sa.key"));
+        node.run(&[&["run", "--yes"], flags].concat())
+            .exits(7)
+            .says("sa lacks a key");
+        x509(
+            &node.path(&format!("{PKI}/apiserver.crt")),
+            &["-checkend", "0"],
+        );
+    }
+}
+
+#[test]
+fn copied_files_are_not_in_order_if_a_component_cannot_use_what_its_flags_name() {
+    for (change, said) in [
+        (
+            "s,--allow-privileged=true,--encryption-provider-config=/etc/kubernetes/pki/keys.yaml,",
+            "names /etc/kubernetes/pki/keys.yaml, which is missing",
+        ),
+        (
+            "s,hostPath:,nfs:,",
+            "which its pod does not mount from the host",
+        ),
+        (
+            "s,pki/etcd/ca.crt,pki/ca.crt,",
+            "--etcd-cafile of kube-apiserver names /etc/kubernetes/pki/ca.crt, which lacks the CA of etcd-server",
+        ),
+    ] {
+        let node = Node::real("p256", "fresh");
+        let manifests = node.path("/etc/kubernetes/manifests");
+        other("sed", &["-i", change, "kube-apiserver.yaml"], &manifests).exits(0);
+        node.run(&["verify"])
+            .prints("with these files, but")
+            .prints(said);
+    }
+}
+
+#[test]
+fn a_recreated_key_belongs_to_the_user_of_its_component() {
+    let pod =
+        r"sed -i 's/^  securityContext:/&\n    runAsUser: 997/' etc/kubernetes/manifests/etcd.yaml";
+    let unit = r"printf '[Service]\nUser=store\n' >>etc/systemd/system/etcd.service; echo store:x:997:997::/:/bin/false >>etc/passwd";
+    for (case, change, key, owner) in [
+        ("p256", pod, "etc/kubernetes/pki/etcd/server.key", "997\n"),
+        ("p256", pod, "etc/kubernetes/pki/apiserver.key", "0\n"),
+        (
+            "kubespray",
+            unit,
+            "etc/ssl/etcd/ssl/member-cp2-key.pem",
+            "997\n",
+        ),
+    ] {
+        let node = Node::real(case, "fresh");
+        other("sh", &["-ec", change], &node.root).exits(0);
+        node.remove(key);
+        node.run(&["run", "--yes"]).exits(0);
+        assert_eq!(
+            other("stat", &["-c", "%u", key], &node.root).stdout,
+            owner,
+            "{key}"
+        );
+    }
 }

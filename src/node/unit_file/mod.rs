@@ -59,6 +59,8 @@ pub struct Service {
     pub environment_files: Vec<String>,
     /// The working directory, where relative paths start.
     directory: Option<String>,
+    /// `User=`: a name or a number.
+    pub user: Option<String>,
 }
 
 impl Service {
@@ -87,6 +89,7 @@ impl Service {
     fn assign(&mut self, key: &str, value: &str) {
         match key {
             "ExecStart" => self.command = (!value.is_empty()).then(|| value.to_owned()),
+            "User" => self.user = (!value.is_empty()).then(|| value.to_owned()),
             "WorkingDirectory" => {
                 let path = value.trim_start_matches('-');
                 self.directory = path.starts_with('/').then(|| path.to_owned());
