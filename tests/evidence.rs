@@ -198,7 +198,7 @@ fn audit_verify_accepts_an_intact_audit_and_rejects_a_damaged_file() {
     assert_eq!(
         audit.verdict_of_repacked(&node).code,
         0,
-        "tar's own form is accepted, too"
+        "only the changes below may be refused"
     );
     let mut accepted = Vec::new();
     for file in audit.files() {
@@ -394,19 +394,21 @@ impl Unpacked {
     /// Packs the directory again with tar and runs `audit verify`.
     fn verdict_of_repacked(&self, node: &Node) -> Ran {
         let above = self.dir.parent().unwrap();
-        // Only files, because `audit verify` accepts no entries for directories.
-        let pack =
-            "find * -type f | LC_ALL=C sort | tar -cz --owner=0 --group=0 --format=ustar -T -";
-        let packed = above.with_extension("tar.gz");
-        cases::shell(
-            &format!("{pack} > '{}'", packed.display()),
-            &["tar", "find"],
-            above,
-        )
-        .exits(0);
-        let verdict = node.run(&["audit", "verify", packed.to_str().unwrap()]);
-        fs::remove_file(packed).unwrap();
-        verdict
+        // With the headers that rescue-kit writes, because `audit verify` accepts no others.
+        let files = cases::shell("find * -type f | LC_ALL=C sort", &["find"], above).exits(0);
+        let gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        let mut archive = tar::Builder::new(gzip);
+        for name in files.stdout.lines() {
+            let bytes = fs::read(above.join(name)).unwrap();
+            let mut header = tar::Header::new_ustar();
+            header.set_entry_type(tar::EntryType::Regular);
+            header.set_size(bytes.len() as u64);
+            header.set_mode(0o644);
+            header.set_uid(0);
+            header.set_gid(0);
+            archive.append_data(&mut header, name, &*bytes).unwrap();
+        }
+        node.verdict(&archive.into_inner().unwrap().finish().unwrap())
     }
 }
 
@@ -422,5 +424,37 @@ impl Node {
         let file = dir.path().join("audit.tar.gz");
         fs::write(&file, bytes).unwrap();
         self.run(&["audit", "verify", file.to_str().unwrap()])
+    }
+}
+
+/// tar programs read odd headers differently, so that one archive can hold other files for each of them.
+#[test]
+fn an_audit_with_other_headers_is_not_intact() {
+    let node = Node::real("p256", "expired");
+    node.run(&["run", "--yes"]).exits(0);
+    let script = r#"
+import gzip, sys, tarfile
+data = bytearray(gzip.open("audit.tar.gz").read())
+at, new = int(sys.argv[1]), sys.argv[2].encode()
+for member in tarfile.open("audit.tar.gz"):
+    header = memoryview(data)[member.offset:member.offset + 512]
+    header[at:at + len(new)] = new
+    header[148:156] = b" " * 8
+    header[148:156] = b"%07o\0" % sum(header)
+    header[at:at + len(new)] = new
+open("other.tar.gz", "wb").write(gzip.compress(data))
+"#;
+    let file = node.newest_run().join("other.tar.gz");
+    for (field, at, new, exit) in [
+        ("none", "0", "a", 0),
+        ("directory", "0", ".", 3),
+        ("mode", "104", "666", 3),
+        ("owner", "114", "1", 3),
+        ("checksum", "148", "+", 3),
+        ("version", "264", "1", 3),
+    ] {
+        other("python3", &["-c", script, at, new], &node.newest_run()).exits(0);
+        let ran = node.run(&["audit", "verify", file.to_str().unwrap()]);
+        assert_eq!(ran.code, exit, "{field}: {}", ran.stderr);
     }
 }

@@ -122,6 +122,9 @@ pub struct Written {
     pub public: String,
 }
 
+/// The permission bits of every file in an audit.
+const MODE: u32 = 0o644;
+
 /// Writes the audit of a run into its directory. Without `key`, signs with a new key that is then discarded.
 pub fn write(run: &Run, profile: &Profile, key: Option<&AuditKey>) -> Result<Written, AuditError> {
     let contents = contents(run, profile)?;
@@ -178,7 +181,10 @@ pub struct Verified {
 /// public key in PEM.
 pub fn verify(bytes: &[u8], signer: Option<&[u8]>) -> Result<Verified, AuditError> {
     let invalid = |why: &str| AuditError::Invalid(why.to_owned());
-    let entries = archive::unpack(bytes)?;
+    let archive::Unpacked {
+        entries,
+        is_repacked,
+    } = archive::examine(bytes)?;
     let top = |entry: &Entry| entry.name.split_once('/').map(|(top, _)| top.to_owned());
     let directory = entries.first().and_then(top);
     if directory.is_none() || entries.iter().any(|entry| top(entry) != directory) {
@@ -207,6 +213,11 @@ pub fn verify(bytes: &[u8], signer: Option<&[u8]>) -> Result<Verified, AuditErro
     let begin = journal::begin(&records).ok_or_else(|| invalid("the timeline has no beginning"))?;
     if !run_dir::is_name(&begin.run) {
         return Err(invalid("the name of its run is none"));
+    }
+    // The signature covers neither the name of the directory nor the headers.
+    let is_moved = directory != Some(format!("audit-{}", begin.run));
+    if is_repacked || is_moved || entries.iter().any(|entry| entry.mode != MODE) {
+        return Err(invalid("it was packed again after it was signed"));
     }
     let plan: Value = serde_json::from_slice(&need("plan.json")?.bytes).unwrap_or_default();
     let node = plan["node"]["name"]["value"].as_str();
@@ -448,7 +459,7 @@ fn pretty<T: Serialize>(value: &T) -> Vec<u8> {
 fn file(name: &str, bytes: Vec<u8>) -> Entry {
     Entry {
         name: name.to_owned(),
-        mode: 0o644,
+        mode: MODE,
         bytes: bytes.into(),
     }
 }

@@ -111,11 +111,23 @@ pub fn pack(entries: &[Entry], at: Utc, out: &mut dyn Write) -> Result<(), Archi
 
 /// Unpacks a whole archive into memory, at most [`MAX_TOTAL`] bytes, and checks all of it first.
 pub fn unpack(bytes: impl Read) -> Result<Vec<Entry>, ArchiveError> {
+    Ok(examine(bytes)?.entries)
+}
+
+#[derive(Default)]
+pub struct Unpacked {
+    pub entries: Vec<Entry>,
+    /// A header is not the one that [`pack`] writes. Then another tar program may find other files, owners or modes.
+    pub is_repacked: bool,
+}
+
+/// As [`unpack`], for an archive that people unpack with other programs, too.
+pub fn examine(bytes: impl Read) -> Result<Unpacked, ArchiveError> {
     unpack_within(bytes, MAX_STREAM)
 }
 
 /// As [`unpack`], with a limit for the decompressed data.
-fn unpack_within(bytes: impl Read, limit: u64) -> Result<Vec<Entry>, ArchiveError> {
+fn unpack_within(bytes: impl Read, limit: u64) -> Result<Unpacked, ArchiveError> {
     let gzip = GzDecoder::new(BufReader::new(bytes));
     let mut archive = Archive::new(Stream {
         gzip,
@@ -136,20 +148,40 @@ fn unpack_within(bytes: impl Read, limit: u64) -> Result<Vec<Entry>, ArchiveErro
 }
 
 fn append(builder: &mut Builder<impl Write>, entry: &Entry, at: Utc) -> io::Result<()> {
+    let (pax, header) = headers(entry, at)?;
+    if let Some(pax) = pax {
+        builder.append(&pax, pax_record("path", &entry.name).as_bytes())?;
+    }
+    builder.append(&header, entry.bytes.as_slice())
+}
+
+/// The PAX header of an entry, if its name needs one, and its ustar header.
+fn headers(entry: &Entry, at: Utc) -> io::Result<(Option<Header>, Header)> {
     let mut header = header(EntryType::Regular, entry.bytes.len() as u64, at);
     header.set_mode(entry.mode & 0o777);
+    let mut long = None;
     // ustar names are ASCII (POSIX.1-1988, section 10.1.1).
     if !entry.name.is_ascii() || header.set_path(&entry.name).is_err() {
-        let record = pax_record("path", &entry.name);
-        let mut pax = self::header(EntryType::XHeader, record.len() as u64, at);
+        let size = pax_record("path", &entry.name).len();
+        let mut pax = self::header(EntryType::XHeader, size as u64, at);
         pax.set_mode(0o644);
         pax.set_path("PaxHeader")?;
         pax.set_cksum();
-        builder.append(&pax, record.as_bytes())?;
+        long = Some(pax);
         header.set_path("long-name")?;
     }
     header.set_cksum();
-    builder.append(&header, entry.bytes.as_slice())
+    Ok((long, header))
+}
+
+/// Whether these are the headers that [`pack`] writes for an entry.
+fn are_own(pax: Option<&Header>, header: &Header, entry: &Entry) -> bool {
+    let at = header.mtime().ok().and_then(|at| u32::try_from(at).ok());
+    let own = at.and_then(|at| headers(entry, Utc::from_unix(at.into())).ok());
+    own.is_some_and(|(own_pax, own)| {
+        own.as_bytes() == header.as_bytes()
+            && own_pax.as_ref().map(Header::as_bytes) == pax.map(Header::as_bytes)
+    })
 }
 
 fn header(kind: EntryType, size: u64, at: Utc) -> Header {
@@ -173,14 +205,15 @@ fn pax_record(key: &str, value: &str) -> String {
 }
 
 /// Reads all members. Headers are read raw, so that only this function interprets them.
-fn members(archive: &mut Archive<impl Read>) -> Result<Vec<Entry>, ArchiveError> {
+fn members(archive: &mut Archive<impl Read>) -> Result<Unpacked, ArchiveError> {
     let damaged = |source| ArchiveError::Read { source };
     let mut limits = Limits::default();
-    let mut members = Vec::new();
+    let mut members = Unpacked::default();
+    let mut pax = None;
     let mut long_name: Option<String> = None;
     for member in archive.entries().map_err(damaged)?.raw(true) {
         let mut member = member.map_err(damaged)?;
-        let header = member.header();
+        let header = member.header().clone();
         // Programs read other characters differently, and so would unpack other files.
         let is_octal = |byte: &u8| matches!(byte, b'0'..=b'7' | b' ' | 0);
         if !header.as_old().size.iter().all(is_octal) {
@@ -193,6 +226,7 @@ fn members(archive: &mut Archive<impl Read>) -> Result<Vec<Entry>, ArchiveError>
             EntryType::XHeader if long_name.is_none() && size <= MAX_PAX => {
                 let text = read_exactly(&mut member, size)?;
                 long_name = Some(pax_path(&text, own_name)?);
+                pax = Some(header);
                 continue;
             },
             other => {
@@ -203,10 +237,12 @@ fn members(archive: &mut Archive<impl Read>) -> Result<Vec<Entry>, ArchiveError>
             },
         }
         let mode = header.mode().map_err(damaged)? & 0o777;
-        let name = long_name.take().map_or_else(|| utf8_name(header), Ok)?;
+        let name = long_name.take().map_or_else(|| utf8_name(&header), Ok)?;
         limits.check(&name, size)?;
         let bytes = read_exactly(&mut member, size)?;
-        members.push(Entry { name, mode, bytes });
+        let entry = Entry { name, mode, bytes };
+        members.is_repacked |= !are_own(pax.take().as_ref(), &header, &entry);
+        members.entries.push(entry);
     }
     match long_name {
         Some(_) => Err(ArchiveError::Truncated),
@@ -230,7 +266,7 @@ fn pax_path(text: &[u8], of: String) -> Result<String, ArchiveError> {
             .strip_prefix(length)?
             .strip_prefix(" path=")?;
         let path = rest.strip_suffix('\n')?;
-        (length.parse() == Ok(text.len()) && !path.contains('\n')).then(|| path.to_owned())
+        (length == text.len().to_string() && !path.contains('\n')).then(|| path.to_owned())
     };
     only().ok_or(ArchiveError::Unsupported { name: of })
 }
