@@ -807,3 +807,16 @@ fn assert_left_alone(node: &Node, admin: &str) {
     let why = "its certificate was not signed by this cluster's CA";
     assert_eq!(copy["why"], why);
 }
+
+/// `mkdir; chown jane` makes such a home.
+#[test]
+fn the_group_of_a_home_opens_no_key_to_its_owner() {
+    let node = with_copies("p256");
+    let script = "cd home/jane; sed -n 's/.*client-key-data: //p' .kube/config | base64 -d >../../etc/key; chmod 640 ../../etc/key
+        sed -i 's,client-key-data:.*,client-key: /etc/key,' .kube/config; chgrp -R 0 .";
+    harness::other("sh", &["-ec", script], &node.root).exits(0);
+    node.run(&["run", "--yes"]).exits(0);
+    let said = node.json(&["kubeconfig", "refresh", "--for", "jane", "--yes"]);
+    let why = copy_of(&said, JANE)["why"].to_string();
+    assert!(why.contains("permission denied"), "{why}");
+}

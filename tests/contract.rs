@@ -12,3 +12,4 @@ mod links;
 mod policy;
 mod rescue;
 mod settings;
+mod sticks;

@@ -74,7 +74,12 @@ fn the_run(node: &Node) -> String {
 
 /// The commands in the hint of an error.
 fn hinted(ran: &Ran) -> Vec<Vec<String>> {
-    let text = ran.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
+    let text = ran
+        .stderr
+        .split_whitespace()
+        .filter(|word| *word != "\\")
+        .collect::<Vec<_>>()
+        .join(" ");
     let hint = text.split_once("hint: ").map_or("", |(_, hint)| hint);
     let commands = hint.split("rescue-kit ").skip(1);
     let command = |text: &str| {

@@ -124,7 +124,12 @@ impl Ran {
     #[track_caller]
     pub(crate) fn says(self, text: &str) -> Self {
         // Messages are wrapped at 80 columns, so compare without line breaks.
-        let flat = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+        let flat = |text: &str| {
+            text.split_whitespace()
+                .filter(|word| *word != "\\")
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
         assert!(
             flat(&self.stderr).contains(&flat(text)),
             "`{text}` is not in stderr:\n{}",
@@ -136,7 +141,12 @@ impl Ran {
     /// Asserts that stdout holds a text.
     #[track_caller]
     pub(crate) fn prints(self, text: &str) -> Self {
-        let flat = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+        let flat = |text: &str| {
+            text.split_whitespace()
+                .filter(|word| *word != "\\")
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
         assert!(
             flat(&self.stdout).contains(&flat(text)),
             "`{text}` is not in stdout:\n{}",

@@ -224,3 +224,89 @@ fn a_staging_that_fails_half_way_says_how_to_end_it() {
     fs::remove_file(&taken).unwrap();
     node.run(&words).exits(0);
 }
+
+/// Runs a script in the directory of etcd's certificates, as the account that owns it.
+fn as_etcd(node: &Node, script: &str) {
+    let words = [
+        "--reuid=998",
+        "--regid=998",
+        "--clear-groups",
+        "sh",
+        "-euc",
+        script,
+    ];
+    other("setpriv", &words, &node.path(ETCD)).exits(0);
+}
+
+const ESCAPES: &str = "a link of another user that leads out of his directories";
+
+#[test]
+fn a_link_of_etcds_account_leads_no_run_to_other_files() {
+    for link in [
+        "ln -sf /etc/shadow member-cp2-key.pem",
+        "ln -sf ../../../shadow member-cp2-key.pem",
+        "ln -s /etc up; ln -sf up/shadow member-cp2-key.pem",
+        "ln -sf /etc/kubernetes/ssl/ca.crt ca.pem; ln -sf /etc/kubernetes/ssl/ca.key ca-key.pem",
+    ] {
+        let node = kubespray("echo kept >etc/shadow");
+        as_etcd(&node, link);
+        crate::means::refused(&node, &["run", "--yes"], 5, ESCAPES);
+    }
+    let node = kubespray(":");
+    as_etcd(
+        &node,
+        "mv member-cp2-key.pem ../key; ln -s /etc/ssl/etcd/key member-cp2-key.pem",
+    );
+    node.run(&["run", "--yes"]).exits(0);
+}
+
+#[test]
+fn a_link_of_etcds_account_leads_no_backup_restore_or_rollback_to_other_files() {
+    let node = kubespray("mkdir etc/closed; echo kept >etc/closed/file");
+    as_etcd(
+        &node,
+        "mkdir own; echo his >own/file; ln -s /etc/closed other",
+    );
+    node.run(&["run", "--yes"]).exits(0);
+    let run = node.newest_run();
+    let listed = other("tar", &["-tf", "backup.tar.gz"], &run).exits(0);
+    assert!(!listed.prints("own/file").stdout.contains("other/file"));
+    as_etcd(
+        &node,
+        "rm -r own; ln -s /etc/closed own; ln -sf /etc/closed/file member-cp2.pem",
+    );
+    let (backup, name) = (
+        text(&run.join("backup.tar.gz")),
+        run.file_name().unwrap().to_str().unwrap(),
+    );
+    for words in [
+        ["backup", "restore", &backup, "--yes"],
+        ["rollback", name, "--overwrite", "--yes"],
+    ] {
+        node.run(&words).exits(5).says(ESCAPES);
+        assert_eq!(node.read("/etc/closed/file"), b"kept\n", "{words:?}");
+    }
+    as_etcd(&node, "rm own member-cp2.pem");
+    node.run(&["backup", "restore", &backup, "--yes"]).exits(0);
+}
+
+#[test]
+fn etcds_ca_signs_the_certificate_for_its_peers() {
+    let node = kubespray(
+        "rm -r etc/kubernetes var/lib/kubelet etc/systemd/system/kubelet.service
+        sed -i /^ETCD_PEER_.*FILE/s/member-cp2/peer/ etc/etcd.env",
+    );
+    let stick = text(&node.root.with_file_name("stick"));
+    node.run(&["csr", "generate", "--only", "etcd-peer", "--out", &stick])
+        .exits(0);
+    let ssl = text(&node.path(ETCD));
+    let manifest = fs::read(Path::new(&stick).join("manifest.json")).unwrap();
+    let manifest: serde_json::Value = serde_json::from_slice(&manifest).unwrap();
+    let name = manifest["node"]["name"].as_str().unwrap();
+    let sign = format!(
+        "csr sign {stick} --profile etcd --node {name} --allow-name * --ca-cert {ssl}/ca.pem --ca-key {ssl}/ca-key.pem"
+    );
+    node.run(&sign.split(' ').collect::<Vec<_>>())
+        .exits(0)
+        .prints("1 signed");
+}

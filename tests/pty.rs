@@ -323,7 +323,10 @@ fn lines(rows: &[Row]) -> String {
 }
 
 fn flat(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
+    text.split_whitespace()
+        .filter(|word| *word != "\\")
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// Waits until the descriptor is readable or closed.

@@ -702,3 +702,33 @@ fn a_manifest_that_was_cut_off_is_named() {
     node.write("secrets.yaml", &list[..list.len() / 2]);
     node.run(&["inspect"]).exits(5).says("/secrets.yaml");
 }
+
+/// The users of the store are UUIDs, so the operator could not tell another tenant's by reading the request.
+#[test]
+fn the_store_of_all_tenants_signs_only_for_the_user_that_the_operator_names() {
+    let node = exported("kamaji", "expired");
+    let files = unpacked(&node.root);
+    let at = files.path().display();
+    let typed = |line: String| node.run(&line.split(' ').collect::<Vec<_>>());
+    let made = typed(format!(
+        "csr generate --only apiserver-etcd-client --out {at}/stick --output json"
+    ));
+    let made = made.exits(0).json();
+    let user = made["requests"][0]["common_name"].as_str().unwrap();
+    let sign = |flags: &str| {
+        let line = format!(
+            "csr sign {at}/stick --profile kamaji --ca-cert {at}/etcd-certs/ca.crt --ca-key {at}/etcd-certs/ca.key {flags}"
+        );
+        let words = line.split(' ').chain(["--allow-usage", "code signing"]);
+        node.run(&words.collect::<Vec<_>>())
+    };
+    sign("--node tenant").exits(5).says("--allow-subject");
+    sign(&format!("--node tenant --allow-subject {user} --check"))
+        .exits(0)
+        .prints("1 would be signed");
+    let rename = format!(r#"s/"name": *"tenant"/"name": "{user}"/"#);
+    other("sed", &["-i", &rename, "stick/manifest.json"], files.path()).exits(0);
+    sign(&format!("--node {user}"))
+        .exits(5)
+        .says("--allow-subject");
+}

@@ -86,7 +86,7 @@ fn certificate_requests_rescue_a_worker() {
         let office = |name: &str| office.join(name).display().to_string();
         let (cert, key) = (office("ca.crt"), office("ca.key"));
         let sign = ["csr", "sign", &stick, "--ca-cert", &cert, "--ca-key", &key];
-        let words = [&sign[..], &["--profile", "kubeadm-worker"]].concat();
+        let words = [&sign[..], &["--profile", "kubeadm-worker", "--node", "cp1"]].concat();
         control_plane.run(&words).exits(0).prints("1 signed");
         node.run(&["csr", "install", &stick, "--yes"])
             .exits(0)

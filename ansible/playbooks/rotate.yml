@@ -9,6 +9,7 @@
   hosts: control_planes{{ ':workers' if rescue_kit_rotate | default('ca') == 'ca' }}:!given_up
   gather_facts: false
   become: true
+  timeout: "{{ rescue_kit_timeout | default(900) }}"
   max_fail_percentage: 0
   module_defaults: &module_defaults
     rescue_kit.node.rescue_kit:
@@ -102,6 +103,7 @@
   hosts: control_planes{{ ':workers' if rescue_kit_rotate | default('ca') == 'ca' }}:!given_up
   gather_facts: false
   become: true
+  timeout: "{{ rescue_kit_timeout | default(900) }}"
   module_defaults: *module_defaults
   tasks:
     - name: Do the phase

@@ -232,6 +232,12 @@ pub fn foreign_changes(run: &Run, disk: &Disk) -> Result<Vec<Place>, StoreError>
 /// the run directory.
 pub fn overwrite(run: &mut Run, disk: &Disk) -> Result<(), ApplyError> {
     let foreign = foreign_changes(run, disk)?;
+    for place in &foreign {
+        if let Observed::Unknown(why) = disk.read(place)? {
+            let path = place.path().to_path_buf();
+            return Err(StoreError::Refused { path, why }.into());
+        }
+    }
     let commits = run.plan.phases.commit.clone().into_iter();
     for commit in commits.filter(|commit| foreign.contains(&commit.at)) {
         let step = commit.id;

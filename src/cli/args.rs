@@ -175,6 +175,9 @@ pub enum Command {
         /// json` of each, or with the reason why there is none, in HOST.json
         #[arg(long, value_name = "DIR", conflicts_with = "renew_before")]
         from: Option<PathBuf>,
+        /// Also write the metrics to rescue-kit.prom in this directory of node exporter, atomically
+        #[arg(long, value_name = "DIR", conflicts_with = "from")]
+        metrics_to: Option<PathBuf>,
     },
     /// Show every change that a rescue would make, with its reason
     Plan {
@@ -680,8 +683,8 @@ pub enum Csr {
 pub struct Sign {
     /// Folder with requests, or with several such folders; `-` reads the output of `csr generate --out -` from stdin
     pub folder: PathBuf,
-    /// Kubernetes name of the node that the requests must be from; of several folders, each must have such a name [default:
-    /// as the requests say]
+    /// Kubernetes name of the node that the requests must be from; of several folders, each must have such a name. Needed
+    /// unless the layout is that of a control plane
     #[arg(
         long,
         value_name = "NAME",
@@ -689,6 +692,9 @@ pub struct Sign {
         env = "RESCUE_KIT_NODE"
     )]
     pub node: Vec<String>,
+    /// With `-`: stdin is an object that you built, with the requests of each node under the name that it must have
+    #[arg(long, conflicts_with = "node")]
+    pub many: bool,
     /// Digests that `csr generate` printed; refuses all other folders, because a stick can be changed on its way
     #[arg(long, value_name = "DIGEST", value_delimiter = ',', value_parser = digest)]
     pub sha256: Vec<Digest>,

@@ -163,6 +163,9 @@ fn restore(
         context.approved_by(restore::approver(
             &target, &inventory, &backup, file, &approval,
         )?);
+        if approval.typed.is_none() {
+            refuse_former_key(archive, restore::former_key(&inventory, &backup))?;
+        }
     }
     if bytes.is_some() && !context.json() && !context.global.quiet {
         stderr(&format!("the backup was made at {}\n", backup.manifest.at));
@@ -181,6 +184,19 @@ fn restore(
     execution::carry_out(context, &target, &inventory, planned, keeping, &|entry| {
         backup.entry(entry)
     })
+}
+
+/// Refuses to undo a rotation with a backup that somebody could have exchanged for an older one.
+fn refuse_former_key(archive: &Path, id: Option<&str>) -> Result<(), Failure> {
+    let Some(id) = id.filter(|_| config::refuse_changeable(archive).is_err()) else {
+        return Ok(());
+    };
+    let text = format!(
+        "{} would bring back a key of {id} that this node no longer trusts",
+        archive.display()
+    );
+    let hint = "if you mean that, type the digest that was printed when the backup was made: --sha256 DIGEST";
+    Err(Failure::new(Exit::Refused, text, hint))
 }
 
 /// Refuses a directory in the place of an archive: it has neither a digest nor a signature, so whoever can change a stick could put any

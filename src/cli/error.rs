@@ -160,6 +160,7 @@ impl EndsProgram for StoreError {
             Self::Open { .. } => {
                 "check the path and your permissions; on a node's own disk run as root"
             },
+            Self::Refused { .. } => "look at what is there; correct it, or move it away",
             Self::Others { .. } => "name a directory that only you or root can change",
             Self::Cluster { .. } => {
                 "check your rights: kubectl --kubeconfig FILE auth can-i update secrets -n NAMESPACE"
@@ -175,7 +176,6 @@ impl EndsProgram for StoreError {
             | Self::Mode { .. }
             | Self::Owner { .. }
             | Self::Read { .. }
-            | Self::Refused { .. }
             | Self::Remove { .. }
             | Self::Rights { .. }
             | Self::Space { .. }

@@ -1,5 +1,7 @@
 //! `inspect`: shows every problem of the node, root cause first.
 
+use std::path::Path;
+
 use serde::Serialize;
 
 use crate::cli::args::Output;
@@ -14,18 +16,33 @@ use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{Finding, Severity};
 use crate::diagnose::listing::{self, Row};
 use crate::diagnose::remedy::Remedy;
+use crate::host::fs::RunDir;
 use crate::node::inventory::{KeyPairState, Scope};
 use crate::node::live_state::Live;
 use crate::ops::inspect::{Inspection, inspect_node};
 use crate::pki::digest::Digest;
 use crate::report::{html, prometheus, text};
 
-pub(super) fn inspect(context: &Context, renew_before: Option<&str>) -> Result<Exit, Failure> {
+pub(super) fn inspect(
+    context: &Context,
+    renew_before: Option<&str>,
+    metrics_to: Option<&Path>,
+) -> Result<Exit, Failure> {
     let target = context.target()?;
     let renew_before = config::renew_before(renew_before, &target.profile)?;
     let seen = inspect_node(&target, renew_before)?;
     let rows = || listing::rows(&seen.inventory, renew_before);
     let cause = seen.cause.as_deref();
+    let metrics = || prometheus::metrics(&seen.inventory, &seen.findings, renew_before);
+    if let Some(directory) = metrics_to.filter(|_| !context.global.check) {
+        let at = seen.inventory.clock.system;
+        RunDir::on_host(directory)?.write_dated(
+            "rescue-kit.prom",
+            metrics().as_bytes(),
+            0o644,
+            at,
+        )?;
+    }
     match context.global.output {
         Output::Human => stdout(&page(context, &seen, renew_before)),
         Output::Json => print_json(&json(&seen, renew_before, context.binary())),
@@ -36,10 +53,7 @@ pub(super) fn inspect(context: &Context, renew_before: Option<&str>) -> Result<E
             cause,
             version: env!("CARGO_PKG_VERSION"),
         })),
-        Output::Prometheus => {
-            let metrics = prometheus::metrics(&seen.inventory, &seen.findings, renew_before);
-            document(&metrics);
-        },
+        Output::Prometheus => document(&metrics()),
     }
     let attention = seen
         .findings

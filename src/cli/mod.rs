@@ -47,6 +47,7 @@ use crate::cli::exit::Exit;
 use crate::cli::terminal::{can_ask, print_json, stderr, stdout};
 use crate::diagnose::remedy::Remedy;
 use crate::pki::name::printable;
+use crate::report::hint::hint;
 use crate::report::text::labelled;
 
 use args::{
@@ -133,9 +134,11 @@ fn dispatch(arguments: &Arguments, words: &[std::ffi::OsString]) -> Result<Exit,
         Command::Inspect {
             from: Some(folder), ..
         } => fleet::fleet(&context, folder),
-        Command::Inspect { renew_before, .. } => {
-            inspect::inspect(&context, renew_before.as_deref())
-        },
+        Command::Inspect {
+            renew_before,
+            metrics_to,
+            ..
+        } => inspect::inspect(&context, renew_before.as_deref(), metrics_to.as_deref()),
         Command::Plan {
             from: Some(file), ..
         } => plan::saved(&context, file),
@@ -271,7 +274,7 @@ fn report(failure: &Failure, about_hints: Option<&str>, json: bool) {
         line("note:", about);
     }
     if failure.ending.remedy != Remedy::Nothing {
-        line("hint:", &failure.ending.remedy.to_string());
+        stderr(&hint(0, &failure.ending.remedy.to_string()));
     }
 }
 

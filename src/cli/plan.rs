@@ -32,6 +32,9 @@ pub(super) fn plan(
         save(&target, out, &plan)?;
     }
     show(context, &inventory, &plan);
+    if out.is_some() && !context.json() {
+        stdout(&format!("\nsha256  {}\n", Digest::of(&plan.to_json())));
+    }
     Ok(if plan.is_empty() {
         Exit::Done
     } else {
@@ -52,6 +55,7 @@ pub(super) fn saved(context: &Context, file: &Path) -> Result<Exit, Failure> {
         context.answer("plan", None, !plan.is_empty(), payload);
     } else {
         stdout(&text::saved_plan(&plan, &context.painter));
+        stdout(&format!("\nsha256  {}\n", Digest::of(&bytes)));
     }
     Ok(Exit::Done)
 }

@@ -139,6 +139,14 @@ pub(super) fn decrypted(
     passphrase_file: Option<&Path>,
 ) -> Result<Zeroizing<Vec<u8>>, Failure> {
     if !encryption::is_encrypted(&bytes) {
+        if path.extension().is_some_and(|ending| ending == "age") {
+            let text = format!(
+                "{} has the name of an encrypted copy, but is not encrypted",
+                path.display()
+            );
+            let hint = "name another backup: rescue-kit backup list";
+            return Err(Failure::new(Exit::Refused, text, hint));
+        }
         return Ok(bytes);
     }
     let name = path.display().to_string();

@@ -145,6 +145,7 @@ pub fn recorded(text: &[u8]) -> Result<Seen, String> {
         match text.trim() {
             "" => "has no result".to_owned(),
             json if json.starts_with('{') => format!("has no result of `inspect`: {error}"),
+            pem if pem.contains("-----BEGIN") => "has PEM instead of a result".to_owned(),
             reason => shortened(reason),
         }
     })

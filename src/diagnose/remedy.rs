@@ -16,10 +16,8 @@ pub enum Remedy {
     AnyOf(Vec<Self>),
     /// The CA was renewed elsewhere: bring its certificate to this node.
     BringCa,
-    /// Change the mode of a file.
-    ChangeMode(u32, PathBuf),
-    /// Change the owner and group of a file.
-    ChangeOwner(u32, u32, PathBuf),
+    /// Take these permission bits from a file. That opens nothing if the path leads to another file by then.
+    RestrictMode(u32, PathBuf),
     /// Leave these credentials as they are and do the rest.
     LeaveOut(Vec<String>),
     /// Sign a token with the cluster's own key, the last way in.
@@ -84,11 +82,10 @@ impl fmt::Display for Remedy {
                 Ok(())
             },
             Self::BringCa => f.write_str(
-                "bring the CA's renewed certificate: rescue-kit ca export --out DIR where its key is, \
-                 rescue-kit run --ca-from DIR here",
+                "bring the CA's renewed certificate; where its key is: rescue-kit ca export --out DIR; \
+                 here: rescue-kit run --ca-from DIR",
             ),
-            Self::ChangeMode(mode, path) => write!(f, "chmod {mode:04o} {}", quoted_path(path)),
-            Self::ChangeOwner(uid, gid, path) => write!(f, "chown {uid}:{gid} {}", quoted_path(path)),
+            Self::RestrictMode(bits, path) => write!(f, "chmod {} {}", without(*bits), quoted_path(path)),
             Self::LeaveOut(ids) => write!(f, "leave out what it signs: {}", skip_flags(ids)),
             Self::MintToken => f.write_str(
                 "name another kubeconfig: --with KUBECONFIG; without one: \
@@ -100,7 +97,7 @@ impl fmt::Display for Remedy {
             ),
             Self::RequestCertificates => f.write_str(
                 "rescue-kit csr generate --out DIR; where the CA's key is, such as on a control plane: \
-                 rescue-kit csr sign DIR --ca-cert ca.crt --ca-key ca.key; back here: rescue-kit csr install DIR",
+                 rescue-kit csr sign DIR --profile LAYOUT --node NAME --ca-cert ca.crt --ca-key ca.key; back here: rescue-kit csr install DIR",
             ),
             Self::Resume(run) => write!(f, "rescue-kit resume {run}"),
             Self::ResumeOrRollBack(run) => {
@@ -138,6 +135,18 @@ impl Serialize for Remedy {
     }
 }
 
+/// The symbolic mode that removes permission bits: `g-r,o-rw`.
+fn without(bits: u32) -> String {
+    let classes = [("u", 6), ("g", 3), ("o", 0)].into_iter();
+    let parts = classes.filter_map(|(class, shift)| {
+        let rights = [('r', 4), ('w', 2), ('x', 1)].into_iter();
+        let set = rights.filter(|(_, bit)| (bits >> shift) & bit != 0);
+        let letters: String = set.map(|(letter, _)| letter).collect();
+        (!letters.is_empty()).then(|| format!("{class}-{letters}"))
+    });
+    parts.collect::<Vec<_>>().join(",")
+}
+
 /// `--skip` flags, each short enough for one line: a console breaks longer ones in the middle of a word.
 fn skip_flags(ids: &[String]) -> String {
     let mut flags: Vec<String> = Vec::new();
@@ -162,9 +171,7 @@ mod tests {
     #[test]
     fn a_path_cannot_add_a_command() {
         let path = PathBuf::from("/etc/x;reboot");
-        let change = Remedy::ChangeMode(0o600, path.clone());
-        assert_eq!(change.to_string(), "chmod 0600 '/etc/x;reboot'");
-        let change = Remedy::ChangeOwner(0, 0, path);
-        assert_eq!(change.to_string(), "chown 0:0 '/etc/x;reboot'");
+        let change = Remedy::RestrictMode(0o046, path);
+        assert_eq!(change.to_string(), "chmod g-r,o-rw '/etc/x;reboot'");
     }
 }

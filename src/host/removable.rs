@@ -1,7 +1,7 @@
 //! Finds mounted USB sticks and other removable disks, to which the operator can copy files, and shares of other machines.
 
 use std::fs;
-use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ pub struct Stick {
 
 /// All writable removable disks, sorted by mount point. Empty if the host does not show its mounts.
 pub fn sticks() -> Vec<Stick> {
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let mounts = mount_table();
     let removable = mounted(&mounts).filter(|mount| is_stick(&mount.device));
     let mut sticks: Vec<Stick> = removable.filter_map(|mount| of(&mount)).collect();
     sticks.sort_by(|a, b| a.at.cmp(&b.at));
@@ -28,45 +28,45 @@ pub fn sticks() -> Vec<Stick> {
     sticks
 }
 
-/// Whether a path, or its nearest existing parent, is on a removable disk.
-pub fn holds(path: &Path) -> bool {
-    match mount_of(path) {
-        Ok(mount) => mount.is_some_and(|mount| is_removable(&mount.device)),
-        // A link on a stick can be made so long that only the kernel follows it.
-        Err(_) => true,
+/// A file system whose owners and modes do not tell who can change a file.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Medium {
+    /// The image of a disk, which another user has mounted.
+    Image,
+    /// It shows the same owner for all files.
+    Share,
+    Stick,
+}
+
+impl Medium {
+    /// The medium of an open file, directory or link; `None` for a disk of this machine.
+    ///
+    /// The mount is known by its id: the maker of a stick can choose its mount point by the label, and btrfs has several device numbers.
+    pub fn of(file: BorrowedFd<'_>) -> Option<Self> {
+        let about = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;
+        let id = about
+            .lines()
+            .find_map(|line| line.strip_prefix("mnt_id:"))?;
+        let table = mount_table();
+        let line = table
+            .lines()
+            .find(|line| line.split(' ').next() == Some(id.trim()))?;
+        let mount = mounted(line).next()?;
+        if mount.is_share() {
+            Some(Self::Share)
+        } else if !is_removable(&mount.device) {
+            None
+        } else if is_stick(&mount.device) {
+            Some(Self::Stick)
+        } else {
+            Some(Self::Image)
+        }
     }
 }
 
-/// As [`holds`], but not for the image of a disk that another user has mounted.
-pub fn is_on_stick(path: &Path) -> bool {
-    mount_of(path).is_ok_and(|mount| mount.is_some_and(|mount| is_stick(&mount.device)))
-}
-
-/// Whether a path is on a share that shows the same owner for all files. Who can change them is decided elsewhere.
-pub fn is_on_share(path: &Path) -> bool {
-    mount_of(path).is_ok_and(|mount| mount.is_some_and(|mount| mount.is_share()))
-}
-
-/// The mount that holds a path, or its nearest existing parent.
-fn mount_of(path: &Path) -> io::Result<Option<Mount>> {
-    let mut above = path.ancestors().map(Path::canonicalize);
-    let is_there = |real: &io::Result<PathBuf>| {
-        let error = real.as_ref().err();
-        error.is_none_or(|error| error.kind() != io::ErrorKind::NotFound)
-    };
-    let Some(real) = above.find(is_there).transpose()? else {
-        return Ok(None);
-    };
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    // The last mount on a directory hides the others.
-    Ok(mounted(&mounts)
-        .filter(|mount| real.starts_with(&mount.at))
-        .max_by_key(|mount| mount.at.as_os_str().len()))
-}
-
-/// Whether the device with this number is a removable disk.
-pub fn has(device: u64) -> bool {
-    is_removable(&format!("{}:{}", major(device), minor(device)))
+/// The text of `/proc/self/mountinfo`, in which mount points need not be UTF-8. Empty if the host does not show it.
+pub fn mount_table() -> String {
+    String::from_utf8_lossy(&fs::read("/proc/self/mountinfo").unwrap_or_default()).into_owned()
 }
 
 /// Free bytes at a directory or its nearest existing parent; `None` if the file system is read-only or unknown.
@@ -138,9 +138,14 @@ fn number(source: &str) -> Option<String> {
 
 /// `mountinfo` writes blanks and backslashes as octal escapes.
 fn unescaped(text: &str) -> String {
-    [("\\040", " "), ("\\011", "\t"), ("\\134", "\\")]
-        .iter()
-        .fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
+    [
+        ("\\040", " "),
+        ("\\011", "\t"),
+        ("\\012", "\n"),
+        ("\\134", "\\"),
+    ]
+    .iter()
+    .fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
 }
 
 fn is_removable(device: &str) -> bool {

@@ -77,7 +77,12 @@ fn newest_certificate(
 
 fn newest_below(disk: &Disk, dir: &Path, source: &str) -> Result<Option<Witness>, StoreError> {
     let mut newest: Option<i64> = None;
-    for (name, _) in disk.list(dir)? {
+    let listed = match disk.list(dir) {
+        // The account of etcd can put anything in the place of its directory.
+        Err(StoreError::List { .. } | StoreError::TooMany { .. }) => Vec::new(),
+        other => other?,
+    };
+    for (name, _) in listed {
         if let Observed::Present(meta) = disk.metadata(&dir.join(name))? {
             newest = newest.max(Some(meta.mtime.seconds));
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use crate::host::fs::StoreError;
+use crate::host::fs::{Rights, StoreError};
 use crate::node::inventory::{Found, FoundKind};
 use crate::node::kubeconfig::{Kubeconfig, Material};
 use crate::node::location::{Kind, Observed};
@@ -46,7 +46,10 @@ pub(super) fn search(
     let mut found = Vec::new();
     for pattern in &profile.search {
         for dir in reader.expand(pattern)? {
-            let mut bounds = if reader.is_of_user(&dir, root)? {
+            let rights = reader.rights_at(&dir, root)?;
+            // A service such as etcd may have the certificates of hundreds of nodes beside its own.
+            let is_of_layout = || owned.iter().any(|path| path.starts_with(&dir));
+            let mut bounds = if rights.are_of_user() || rights != Rights::Own && !is_of_layout() {
                 Bounds {
                     left: MOST,
                     certs: MOST_CERTS,

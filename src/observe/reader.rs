@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use zeroize::Zeroizing;
 
-use crate::host::fs::StoreError;
 use crate::host::fs::disk::{self, Disk};
+use crate::host::fs::{Rights, StoreError};
 use crate::node::inventory::{KeyFacts, PublicKey};
 use crate::node::location::{Blob, Kind, Meta, Observed, Place, Version};
 use crate::node::secret_manifest::Secret;
@@ -218,9 +218,9 @@ impl<'a> Reader<'a> {
         self.disk.has_annotation(object, annotation)
     }
 
-    /// Whether an ordinary user can change what is at this path.
-    pub(super) fn is_of_user(&self, path: &Path, owner: u32) -> Result<bool, StoreError> {
-        Ok(self.disk.rights_at(path, owner)?.are_of_user())
+    /// Who can change what is at this path, besides root and `owner`.
+    pub(super) fn rights_at(&self, path: &Path, owner: u32) -> Result<Rights, StoreError> {
+        self.disk.rights_at(path, owner)
     }
 
     pub(super) fn is_live(&self) -> bool {

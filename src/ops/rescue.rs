@@ -297,7 +297,7 @@ pub fn execute(
     .map_err(RescueError::Backup)?;
     let packed = backup.pack().map_err(RescueError::Backup)?;
     preparation::preflight(target, &plan, packed.len() as u64)?;
-    let name = runs::free_run_name(target, plan.at)?;
+    let name = runs::free_run_name(target, inventory.at)?;
     let mut directories = preparation::directories(target, &plan)?;
     directories.extend(preparation::state_directory(target)?);
     let dir = target.state.run_dir(&runs::run_path(target, &name), true)?;

@@ -1,6 +1,6 @@
 //! Makes and restores backups. A restore is a plan, so the journal records it and `rollback` undoes it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use zeroize::Zeroizing;
@@ -18,6 +18,7 @@ use crate::ops::origin::{self, Approval, Kind, Origin};
 use crate::ops::outage;
 use crate::ops::runs;
 use crate::ops::target::Target;
+use crate::pki::cert::Cert;
 use crate::pki::digest::Digest;
 use crate::pki::name::quoted;
 use crate::pki::utc::Utc;
@@ -212,29 +213,11 @@ pub fn plan_restore(
         return Err(RescueError::OtherBackup(why));
     }
     let at = backup.manifest.at;
-    if let Some(other) = misnamed(path, at) {
+    if let Some(other) = misnamed(path, at).filter(|_| typed.is_none()) {
         let why = format!("{path} has the name of {other} backup, but was made at {at}");
         return Err(RescueError::OtherBackup(why));
     }
-    let owner = inventory.owner.map_or(0, |(uid, _)| uid);
-    let mut commit = Vec::new();
-    for (place, version) in &backup.manifest.entries {
-        let source = place;
-        let Some(place) = &restored_at(source, &backup.manifest.entries) else {
-            continue;
-        };
-        // Earlier backups have the kubeconfigs of users, who could lead this write to another file.
-        if !inventory.objects.contains_key(place)
-            && target.disk.rights_at(place.path(), owner)?.are_of_user()
-        {
-            continue;
-        }
-        let seen = target.disk.read(place)?.map(|(version, _)| version);
-        if seen.present().is_some_and(|seen| same(seen, version)) {
-            continue;
-        }
-        commit.push(step(commit.len(), place, (source, version), seen));
-    }
+    let commit = steps(target, &inventory, backup)?;
     let plan = Plan {
         format: FORMAT,
         purpose: Purpose::Restore(path.to_owned()),
@@ -255,6 +238,46 @@ pub fn plan_restore(
     Ok((inventory, plan))
 }
 
+/// A step for each file and link that differs from the backup.
+fn steps(
+    target: &Target,
+    inventory: &Inventory,
+    backup: &Backup,
+) -> Result<Vec<Commit>, StoreError> {
+    let (disk, entries) = (&target.disk, &backup.manifest.entries);
+    let owner = inventory.owner.map_or(0, |(uid, _)| uid);
+    let (mut steps, mut planned) = (Vec::new(), BTreeSet::new());
+    for (source, version) in entries {
+        let Some(place) = &restored_at(source, entries) else {
+            continue;
+        };
+        let path = place.path();
+        // Earlier backups have the kubeconfigs of users, who could lead this write to another file.
+        if !inventory.objects.contains_key(place) && disk.rights_at(path, owner)?.are_of_user() {
+            continue;
+        }
+        let seen = match disk.read(place)?.map(|(version, _)| version) {
+            Observed::Present(seen) if same(&seen, version) => continue,
+            Observed::Unknown(why) => {
+                return Err(StoreError::Refused {
+                    path: path.to_path_buf(),
+                    why,
+                });
+            },
+            seen => seen,
+        };
+        // Several paths can lead to one file.
+        let parent = path.parent().unwrap_or(path);
+        let parent = disk
+            .real_path(parent)?
+            .unwrap_or_else(|| parent.to_path_buf());
+        if planned.insert(parent.join(path.file_name().unwrap_or_default())) {
+            steps.push(step(steps.len(), place, (source, version), seen));
+        }
+    }
+    Ok(steps)
+}
+
 fn name(node: &Node) -> Option<&str> {
     node.name.as_ref().map(|name| name.value.as_str())
 }
@@ -270,6 +293,27 @@ fn misnamed(path: &str, made: Utc) -> Option<&'static str> {
         ..-3600 => Some("an earlier"),
         _ => None,
     }
+}
+
+/// The id of a CA or key pair that has a key in the backup which the node does not trust now. That key may have leaked.
+pub fn former_key<'a>(inventory: &'a Inventory, backup: &Backup) -> Option<&'a str> {
+    let text = |path: &Path| backup.bytes(&Place::File(path.to_path_buf()));
+    let cas = inventory.authorities.iter().filter_map(|ca| {
+        let (now, then) = (
+            ca.chain.present()?,
+            Cert::all_from_pem(text(&ca.cert_path)?).ok()?,
+        );
+        let is_trusted = |old: &Cert| now.iter().any(|cert| cert.spki == old.spki);
+        (!then.iter().all(is_trusted)).then_some(ca.id.as_str())
+    });
+    let pairs = inventory.key_pairs.iter().filter_map(|pair| {
+        let (now, then) = (
+            &pair.public_keys,
+            observe::public_keys(text(&pair.public_path)?)?,
+        );
+        (!now.is_empty() && then.iter().any(|old| !now.contains(old))).then_some(pair.id.as_str())
+    });
+    cas.chain(pairs).next()
 }
 
 /// Refuses a restore that would stop running components, because certificates in the backup have expired.
@@ -307,19 +351,24 @@ fn backups_dir(target: &Target) -> std::path::PathBuf {
     target.look.state_dir.join("backups")
 }
 
-/// The path that gets the content of an entry. If the path is a link that is restored too, the content goes to the link's
+/// The path that gets the content of an entry. If the path leads through a link that is restored too, the content goes to the link's
 /// target, unless the target has an entry of its own. So each file is replaced once, and not through a link that changes.
 fn restored_at(place: &Place, entries: &BTreeMap<Place, Version>) -> Option<Place> {
-    let Place::File(path) = place else {
-        return Some(place.clone());
+    let (path, is_entry) = (place.path(), matches!(place, Place::Entry(_)));
+    let behind = path.ancestors().skip(is_entry.into()).find_map(|link| {
+        let target = entries
+            .get(&Place::Entry(link.to_path_buf()))?
+            .link
+            .as_ref()?;
+        let mut behind = link.parent()?.join(target);
+        behind.extend(path.strip_prefix(link).ok()?);
+        Some(behind)
+    });
+    let target = match behind {
+        None => return Some(place.clone()),
+        Some(behind) if is_entry => Place::Entry(behind),
+        Some(behind) => Place::File(behind),
     };
-    let link = entries
-        .get(&Place::Entry(path.clone()))
-        .and_then(|version| version.link.as_deref());
-    let Some(target) = link else {
-        return Some(place.clone());
-    };
-    let target = Place::File(path.parent().unwrap_or_else(|| Path::new("/")).join(target));
     (!entries.contains_key(&target)).then_some(target)
 }
 

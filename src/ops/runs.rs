@@ -214,6 +214,8 @@ pub fn prune(target: &Target, keep: usize) -> Result<Vec<String>, RunError> {
             Ok(run) if is_unfinished(&run) && !is_abandoned(target, &name) => continue,
             // A run that ended while it prepared may have left keys, too.
             Ok(_) | Err(RunError::Unbegun { .. }) => {},
+            Err(RunError::Damaged { .. } | RunError::Plan { .. })
+                if is_abandoned(target, &name) || unfinished_run(target).is_ok() => {},
             Err(_) => continue,
         }
         let dir = target.state.run_dir(&run_path(target, &name), false)?;

@@ -9,6 +9,7 @@
 
 use crate::diagnose::fleet::{Conflict, ConflictKind, Fleet, Host, State};
 use crate::pki::name::printable;
+use crate::report::hint::hint;
 use crate::report::prometheus::{Sample, family};
 use crate::report::text::{Paint, Tone, column, labelled};
 
@@ -35,7 +36,7 @@ pub fn text(fleet: &Fleet, all: bool, paint: &dyn Paint) -> String {
             "conflict",
             &conflict.text(),
         ));
-        out.push_str(&labelled("  hint:", "  hint:", conflict.hint()));
+        out.push_str(&hint(2, conflict.hint()));
     }
     let shown = |host: &&Host| all || host.state != State::Ok;
     let hosts: Vec<&Host> = fleet.hosts.iter().filter(shown).collect();

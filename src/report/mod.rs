@@ -4,6 +4,7 @@ pub mod audit;
 pub mod fleet;
 pub mod guide;
 pub mod handover;
+pub mod hint;
 pub mod html;
 pub mod ics;
 pub mod kubeconfigs;

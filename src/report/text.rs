@@ -16,6 +16,7 @@ use crate::pki::utc::Utc;
 use crate::plan::diff::{self, CertSummary, Diff};
 use crate::plan::step::{Direction, KeyPlan, Origin, Remaining, Source, Stage};
 use crate::plan::{Plan, Policy, Restart, options};
+use crate::report::hint::hint;
 use crate::verify::{Outcome, Verification};
 
 /// The width of a serial console.
@@ -93,11 +94,7 @@ pub fn findings(findings: &[Finding], paint: &dyn Paint) -> String {
         // Show a hint that several findings in a row share only after the last of them.
         let next = findings.get(index + 1).map(|next| &next.remedy);
         if finding.remedy != Remedy::Nothing && next != Some(&finding.remedy) {
-            text.push_str(&labelled(
-                "  hint:",
-                "  hint:",
-                &printable(&finding.remedy.to_string()),
-            ));
+            text.push_str(&hint(2, &finding.remedy.to_string()));
         }
     }
     text
@@ -106,7 +103,13 @@ pub fn findings(findings: &[Finding], paint: &dyn Paint) -> String {
 /// Renders a plan: certificates to issue with reasons and names, files to replace, and manual steps.
 pub fn plan(plan: &Plan, inventory: &Inventory, paint: &dyn Paint) -> String {
     let head = heading(inventory, paint);
-    head + &changes(plan, Some(inventory), inventory.scope, paint)
+    let text = head + &changes(plan, Some(inventory), inventory.scope, paint);
+    // The node may be unable to check a CA certificate from elsewhere, so the operator compares its digest.
+    let mut given = plan.policy.given.keys();
+    if given.any(|id| inventory.authority(id).is_some()) {
+        return text + &contents(plan, paint);
+    }
+    text
 }
 
 /// Renders a saved plan without looking at its node. Who signs it must see the subject and names of each certificate.
@@ -248,7 +251,7 @@ fn processes(plan: &Plan, seen: Option<&Inventory>, paint: &dyn Paint) -> String
         text.push_str(&labelled(
             &label,
             &label,
-            &format!("{deed}{note}: {}", printable(why)),
+            &format!("{}{note}: {}", printable(&deed), printable(why)),
         ));
     }
     text
@@ -310,7 +313,7 @@ pub fn remaining(remaining: &[Remaining], scope: Scope, paint: &dyn Paint) -> St
 pub fn diff(diff: &Diff, paint: &dyn Paint) -> String {
     let mut text = String::new();
     for after in &diff.after {
-        text.push_str(&format!("{}\n", after.id));
+        text.push_str(&format!("{}\n", printable(&after.id)));
         if let Some(before) = diff.before.iter().find(|before| before.id == after.id) {
             text.push_str(&paint.paint(Tone::Bad, &certificate("-", before)));
         }

@@ -3,6 +3,7 @@
 use crate::diagnose::remedy::Remedy;
 use crate::node::inventory::Scope;
 use crate::pki::name::printable;
+use crate::report::hint::hint;
 use crate::report::text::{Paint, Tone, labelled};
 use crate::verify::verdict::{Concern, Reason, Verdict, Word};
 
@@ -66,8 +67,7 @@ fn reasoned((line, tone): (&str, Tone), verdict: &Verdict, paint: &dyn Paint) ->
         let next = reasons.get(index + 1).filter(|_| index + 1 < MOST);
         if reason.remedy != Remedy::Nothing && next.map(|next| &next.remedy) != Some(&reason.remedy)
         {
-            let hint = printable(&reason.remedy.to_string());
-            text.push_str(&labelled("    hint:", "    hint:", &hint));
+            text.push_str(&hint(4, &reason.remedy.to_string()));
         }
     }
     if reasons.len() > MOST {

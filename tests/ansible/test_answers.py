@@ -58,6 +58,16 @@ class AnswersOfNodes(unittest.TestCase):
             written = {file.name: file.read_text() for file in pathlib.Path(audits).iterdir()}
         self.assertEqual(written, {"known.tar.gz": "first", "known.16367aacb67a4a01.tar.gz": "second", "new.tar.gz": "second"})
 
+    def test_a_node_cannot_write_countless_audits(self):
+        with tempfile.TemporaryDirectory() as audits:
+            action = mock.Mock(options={"audits": audits}, audits=lambda: pathlib.Path(audits))
+            rescue_kit.ActionModule.keep_audits(action, {f"audits/{number}.tar.gz": b"x" for number in range(1000)})
+            self.assertEqual(len(list(pathlib.Path(audits).iterdir())), 256)
+
+    def test_the_signer_can_answer_for_thousands_of_workers(self):
+        left = {"stdout": b'{"nodes": {}}' + b" " * 5_000_000, "stderr": b""}
+        self.assertFalse(rescue_kit.ended("csr sign -", 5, left)["failed"])
+
     def test_messages_have_no_escape_sequences(self):
         self.assertEqual(rescue_kit.last_line("first\nno \x1b[2J memory\n"), "no \N{REPLACEMENT CHARACTER}[2J memory")
 

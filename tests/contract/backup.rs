@@ -674,3 +674,32 @@ fn nodes_with_one_state_directory_undo_only_their_own_runs() {
     assert_same(&before, &node.snapshot());
     assert_same(&theirs, &other.snapshot());
 }
+
+/// With `pki` as a link to `ssl`, a backup has each file under two names.
+#[test]
+fn a_backup_is_restored_behind_a_linked_directory() {
+    let relative = "ln -sfn ../kubernetes/ssl pki";
+    for (case, before, after) in [
+        ("kubespray", ":", ":"),
+        ("symlink", ":", ":"),
+        ("symlink", relative, ":"),
+        ("symlink", ":", "rm pki"),
+        ("symlink", ":", "rm -r pki ssl"),
+    ] {
+        let node = Node::real(case, "expired");
+        let shell = |script| {
+            other("sh", &["-ec", script], &node.path("/etc/kubernetes"))
+                .exits(0)
+                .stdout
+        };
+        shell(before);
+        let files = || shell("readlink pki; find . -type f | sort | xargs sha256sum");
+        let old = files();
+        node.run(&["run", "--yes"]).exits(0);
+        shell(after);
+        let backup = node.newest_run().join("backup.tar.gz");
+        node.run(&["backup", "restore", backup.to_str().unwrap(), "--yes"])
+            .exits(0);
+        assert_eq!(files(), old, "{case}: {before}; {after}");
+    }
+}

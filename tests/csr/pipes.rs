@@ -95,7 +95,9 @@ fn one_call_signs_for_many_nodes_and_refuses_each_that_has_another_name() {
         "w5": "{\"schema\":\"rescue-kit/error/v1\",\"error\":{\"code\":5,\"text\":\"the disk is full\"}}",
         "w6": {"schema": "rescue-kit/inspect/v1"},
     });
-    let ran = sign(&input.to_string(), &WORKER).exits(5);
+    // One worker could send this, with names of its choice.
+    sign(&input.to_string(), &WORKER).exits(2).says("--many");
+    let ran = sign(&input.to_string(), &[&WORKER[..], &["--many"]].concat()).exits(5);
     let ran = ran
         .says("refused some requests; 1 request(s) were signed")
         .says("w2/manifest.json is from the node `cp1` instead of `w2`")

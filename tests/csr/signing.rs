@@ -262,7 +262,7 @@ fn an_unknown_certificate_id_or_profile_is_refused() {
         &trip,
         &["--only", "apiserver"],
         "apiserver.csr has the profile `company`, which is not known or not allowed here",
-        "name the node's profile: --profile NAME|FILE",
+        "do not sign it, unless you know that the node has that layout: --profile NAME|FILE",
     );
 }
 
@@ -527,7 +527,7 @@ fn a_node_of_etcd_does_not_become_an_administrator() {
         manifest["profile"] = "kubeadm-etcd".into();
         manifest["authorities"]["etcd-ca"] = cluster;
     });
-    let only_etcd = ["--profile", "kubeadm-etcd"];
+    let only_etcd = ["--profile", "kubeadm-etcd", "--node", "cp1"];
     let refused = trip.sign("ca", &only_etcd).exits(5);
     refused.says("name the CA that the requests are for");
 }
@@ -621,14 +621,20 @@ fn a_kubelet_gets_a_certificate_for_its_own_names_only() {
     );
     let allowed = ["--allow-name", "kubernetes.*,10.96.*"];
     trip.sign("ca", &[&only[..], &allowed].concat()).exits(0);
-    // Nobody said which worker it is.
     fs::remove_file(trip.on_stick("kubelet-client.crt")).unwrap();
     for profile in ["kubeadm-worker", "kubeadm-worker-etcd"] {
         trip.forge(|manifest| manifest["profile"] = profile.into());
         refused(
             &trip,
-            &["--only", "kubelet-client", "--profile", profile],
-            "kubelet-client.csr requests names that are not allowed: cp1, kubernetes.default.svc, 10.96.0.1",
+            &[
+                "--only",
+                "kubelet-client",
+                "--profile",
+                profile,
+                "--node",
+                "cp1",
+            ],
+            "kubelet-client.csr requests names that are not allowed: kubernetes.default.svc, 10.96.0.1",
             "allow them if they are right: --allow-name PATTERN",
         );
     }
@@ -737,40 +743,24 @@ fn a_worker_gets_no_extension_that_nobody_checks() {
     );
 }
 
-/// Some clients accept a common name in place of an alternative name. The request could name a node of any name.
+/// The request could name any node.
 #[test]
-fn a_worker_gets_no_server_certificate_for_another_name_if_no_node_is_named() {
+fn workers_and_tenants_get_no_certificate_if_no_node_is_named() {
     let trip = Trip::generated("p256");
-    let (id, host) = ("kubelet-client", "kubernetes.default.svc");
-    let extensions = [
-        "keyUsage=critical,digitalSignature",
-        "extendedKeyUsage=serverAuth",
-    ];
-    let subject = format!("/O=system:nodes/CN={host}");
-    trip.forge(|manifest| {
-        manifest["profile"] = "kubeadm-worker".into();
-        manifest["node"]["name"] = host.into();
-        let index = entry(manifest, id);
-        let mut entry = manifest["requests"][index].clone();
-        let former = entry["subject"].as_str().unwrap();
-        entry["subject"] = former.replace("system:node:cp1", host).into();
-        entry["id"] = "kubelet-serving".into();
-        entry["file"] = "kubelet-serving.csr".into();
-        entry["serves"] = serde_json::json!(["kubelet-serving"]);
-        entry["common_name"] = host.into();
-        entry["key"] = "ed25519".into();
-        entry["key_usages"] = serde_json::json!(["digitalSignature"]);
-        entry["extended_usages"] = serde_json::json!(["serverAuth"]);
-        entry["extensions"] = serde_json::json!(["2.5.29.15", "2.5.29.37"]);
-        manifest["requests"] = serde_json::json!([entry]);
-    });
-    plant(&trip, "kubelet-serving", &subject, &extensions);
-    refused(
-        &trip,
-        &["--profile", "kubeadm-worker"],
-        &format!("kubelet-serving.csr requests names that are not allowed: {host}"),
-        "allow them if they are right: --allow-name PATTERN",
-    );
+    for profile in ["kubeadm-worker", "etcd", "kamaji"] {
+        trip.sign("ca", &["--profile", profile])
+            .exits(2)
+            .says("hint: --node NAME");
+    }
+}
+
+#[test]
+fn a_refused_request_does_not_hide_those_that_are_signed() {
+    let trip = Trip::generated("p256");
+    fs::write(trip.on_stick("apiserver.csr"), "").unwrap();
+    trip.sign("ca", &["--partial", "--check"])
+        .exits(5)
+        .prints("CN=kubernetes-admin");
 }
 
 /// Some clients accept a common name in place of an alternative name.
@@ -821,7 +811,7 @@ fn what_changed_after_the_question_is_not_signed() {
     let words = [
         &[BINARY],
         &words[..],
-        &["--ca-cert", &cert, "--ca-key", &key],
+        &["--profile", "kubeadm", "--ca-cert", &cert, "--ca-key", &key],
     ]
     .concat();
     let mut terminal = Terminal::start(CONSOLE, &words, &[]);

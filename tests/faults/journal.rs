@@ -314,3 +314,18 @@ fn prune_deletes_the_keys_of_a_run_that_ended_early() {
         .prints("pruned 2 run(s)");
     assert!(!staged.exists());
 }
+
+#[test]
+fn prune_deletes_the_keys_of_a_damaged_run_once_it_is_abandoned() {
+    let node = Node::real("p256", "expired");
+    node.run(&["run", "--yes"]).exits(0);
+    let run = node.newest_run();
+    fs::write(run.join("plan.json"), "damaged").unwrap();
+    let prune = || node.run(&["runs", "prune", "--keep", "0"]).exits(0);
+    prune();
+    assert!(run.join("undo").exists());
+    let name = run.file_name().unwrap().to_str().unwrap();
+    node.run(&["runs", "abandon", name, "--yes"]).exits(0);
+    prune();
+    assert!(!run.join("undo").exists() && !run.join("backup.tar.gz").exists());
+}

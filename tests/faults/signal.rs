@@ -67,7 +67,13 @@ fn signalled_when(
     let mut said = String::new();
     reader.read_to_string(&mut said).unwrap();
     let code = child.wait().unwrap().code().unwrap_or(-1);
-    (code, said.split_whitespace().collect::<Vec<_>>().join(" "))
+    (
+        code,
+        said.split_whitespace()
+            .filter(|word| *word != "\\")
+            .collect::<Vec<_>>()
+            .join(" "),
+    )
 }
 
 /// The journal of the newest run.

@@ -142,9 +142,7 @@ fn metrics_are_replaced_atomically_and_kept_after_a_failed_update() {
         assert_ne!(start(&unit, &node, textfiles.path()), 0, "{state}");
         let kept = fs::read_to_string(textfiles.path().join("rescue-kit.prom")).unwrap();
         assert_eq!(kept, text, "{state}");
-        // node_exporter reads only files that end in .prom.
-        let left = [".rescue-kit.new", "rescue-kit.prom"];
-        assert_eq!(names(textfiles.path()), left, "{state}");
+        assert_eq!(names(textfiles.path()), ["rescue-kit.prom"], "{state}");
     }
 }
 
@@ -161,4 +159,17 @@ fn the_renewal_timer_renews_only_due_certificates() {
     let before = node.snapshot();
     assert_eq!(start(&unit, &node, nowhere), 0);
     assert_eq!(node.snapshot(), before, "nothing is due any more");
+}
+
+#[test]
+fn metrics_follow_no_link_of_the_collector() {
+    let node = Node::real("p256", "fresh");
+    let unit = Written::of(&node).text("rescue-kit-metrics.service");
+    let script = "mkdir closed his; echo kept >closed/file; cd his; ln -s ../closed link
+        for name in .rescue-kit.new .rescue-kit.prom.new rescue-kit.prom; do ln -s ../closed/file $name; done; chown -hR 997 .";
+    other("sh", &["-ec", script], &node.root).exits(0);
+    assert_eq!(start(&unit, &node, &node.path("his")), 0);
+    assert_ne!(start(&unit, &node, &node.path("his/link")), 0);
+    assert_eq!(names(&node.path("closed")), ["file"]);
+    assert_eq!(node.read("closed/file"), b"kept\n");
 }

@@ -591,7 +591,12 @@ impl Ran {
     #[track_caller]
     pub(crate) fn says(self, what: &str) -> Self {
         let said = format!("{}\n{}", self.stdout, self.stderr);
-        let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+        let words = |text: &str| {
+            text.split_whitespace()
+                .filter(|word| *word != "\\")
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
         assert!(
             words(&said).contains(&words(what)),
             "not {what:?} in {said}"

@@ -218,7 +218,11 @@ fn a_failed_run_says_what_does_not_work_again() {
     );
     let said = lab.shell("cp1", &line);
     assert_eq!(said.lines().next(), Some("7"), "{said}");
-    let words = said.split_whitespace().collect::<Vec<_>>().join(" ");
+    let words = said
+        .split_whitespace()
+        .filter(|word| *word != "\\")
+        .collect::<Vec<_>>()
+        .join(" ");
     assert!(
         words.contains("not all that worked before works again"),
         "{said}"

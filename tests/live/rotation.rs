@@ -33,7 +33,11 @@ fn certify(lab: &ControlPlane, worker: &str) {
     .ok();
     lab.carry(worker, STICK, "cp1");
     let sign = ["csr", "sign", STICK, "--ca-cert", &ca, "--ca-key", &key];
-    let words = [&sign[..], &["--profile", "kubeadm-worker"]].concat();
+    let words = [
+        &sign[..],
+        &["--profile", "kubeadm-worker", "--node", worker],
+    ]
+    .concat();
     lab.kit("cp1", &words).ok();
     lab.carry("cp1", STICK, worker);
     lab.kit(worker, &["csr", "install", STICK, "--yes"]).ok();

@@ -39,7 +39,7 @@ pub(crate) fn sign(lab: &ControlPlane, node: &str) {
     lab.kit(node, &["csr", "generate", "--out", STICK]).ok();
     lab.carry(node, STICK, "cp1");
     let sign = ["csr", "sign", STICK, "--ca-cert", CA, "--ca-key", key];
-    let words = [&sign[..], &["--profile", "kubeadm-worker"]].concat();
+    let words = [&sign[..], &["--profile", "kubeadm-worker", "--node", node]].concat();
     lab.kit("cp1", &words).ok().says("1 signed");
     lab.carry("cp1", STICK, node);
 }
@@ -122,7 +122,7 @@ fn a_renewed_ca_is_carried_to_a_worker() {
     lab.kit("w1", &["inspect"])
         .exits(3)
         .says(ended)
-        .says("rescue-kit run --ca-from DIR here");
+        .says("here: rescue-kit run --ca-from DIR");
     renew_ca(&lab);
     let before = lab.kubelet("w1");
     let (code, said) = lab.json("w1", &["run", "--ca-from", "/root/cas", "--yes"]);

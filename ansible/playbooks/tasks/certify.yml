@@ -15,6 +15,7 @@
     flags:
       ca_cert: /etc/kubernetes/pki/ca.crt
       ca_key: /etc/kubernetes/pki/ca.key
+      many: true
       profile: kubeadm-worker
     stdin: "{{ rescue_kit_requests }}"
   vars:

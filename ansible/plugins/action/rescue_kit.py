@@ -48,6 +48,8 @@ MOST_BYTES = 1 << 28
 MOST_ANSWER = 1 << 22
 # Room for the requests of a whole control plane. All nodes' requests are signed together, so one must not be able to fill the input.
 MOST_REQUESTS = 1 << 18
+# The bytes of audits that one task takes from a node; the next task takes more. Each counts at least as a usual one.
+MOST_AUDITS, USUAL_AUDIT = 1 << 24, 1 << 16
 
 ON_NODE = pathlib.Path(__file__).with_name("on_node.sh")
 # The shell ends with this status if the node has another program. rescue-kit does not have this exit code.
@@ -148,8 +150,10 @@ class ActionModule(ActionBase):
     def keep_audits(self, left):
         """Writes the audits that came from the node. Their names come from there, too, so only names of audits count, and a node cannot
         replace an audit that is here already. After a rollback, a run has a second audit."""
+        room = MOST_AUDITS
         for name, content in left.items():
-            if AUDIT.fullmatch(name) and self.options["audits"]:
+            if AUDIT.fullmatch(name) and self.options["audits"] and room >= len(content):
+                room -= max(len(content), USUAL_AUDIT)
                 self.audits().mkdir(parents=True, exist_ok=True)
                 audit = self.audits() / pathlib.PurePosixPath(name).name
                 if audit.exists() and audit.read_bytes() != content:
@@ -254,7 +258,8 @@ def ended(command, status, left):
     if command.startswith("csr generate") and len(left["stdout"]) > MOST_REQUESTS:
         raise AnsibleActionFail(f"the node's requests are larger than {MOST_REQUESTS >> 10} KiB; do not sign them, and look at the node")
     said, stderr = (left[name].decode(errors="replace") for name in ("stdout", "stderr"))
-    if len(said) > MOST_ANSWER:
+    # The signer answers for all workers.
+    if len(said) > MOST_ANSWER and not command.startswith("csr sign"):
         raise AnsibleActionFail(f"the node's answer is larger than {MOST_ANSWER >> 20} MiB; look at the node")
     try:
         answer = json.loads(said)

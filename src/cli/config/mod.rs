@@ -11,8 +11,9 @@ use rustix::fs::OFlags;
 use crate::cli::error::{Failure, meant};
 use crate::cli::exit::Exit;
 use crate::diagnose::defect::RenewBefore;
-use crate::host::fs::{Disk, StoreError, rights};
-use crate::host::{clock, removable};
+use crate::host::clock;
+use crate::host::fs::{Disk, StoreError, medium, refuse_carried_links, rights};
+use crate::host::removable::Medium;
 use crate::node::profile::{Profile, duration};
 use crate::ops::origin::{Approval, Signed};
 use crate::ops::target::{Choice, ClusterChoice, ProfileChoice};
@@ -324,6 +325,7 @@ pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
     use std::io::Read;
     use std::os::unix::fs::OpenOptionsExt;
     let unreadable = |error: std::io::Error| Failure::unreadable(path, &error);
+    refuse_carried_links(path)?;
     // Opening a device can do something, such as start a watchdog.
     if !path.metadata().map_err(unreadable)?.is_file() {
         return Err(unusable(path, NOT_REGULAR));
@@ -364,6 +366,7 @@ pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
     if at.exists() && !at.is_dir() && !at.is_file() {
         return Err(unusable(path, NOT_REGULAR));
     }
+    refuse_carried_links(path)?;
     let disk = Disk::open(Path::new("/"))?;
     let inside = if at.is_dir() {
         disk.list(&at)?
@@ -378,17 +381,24 @@ pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
     let mut files = inside.iter();
     let others = others.or_else(|| files.find_map(|path| disk.refuse_others(path).err()));
     match others {
-        Some(error @ StoreError::Others { .. }) => Err(name_a_copy(path, error.to_string())),
-        Some(other) => Err(other.into()),
-        // A link in a directory can lead back to the disk from which it was copied.
-        None => inside.iter().try_for_each(|path| refuse_foreign(path)),
-    }?;
-    refuse_foreign(path)
+        Some(error @ StoreError::Others { .. }) => {
+            return Err(name_a_copy(path, error.to_string()));
+        },
+        Some(other) => return Err(other.into()),
+        None => {},
+    }
+    // A link in a directory can lead back to the disk from which it was copied.
+    for one in std::iter::once(path).chain(inside.iter().map(PathBuf::as_path)) {
+        if let Some(text) = foreign(one)? {
+            return Err(name_a_copy(path, text));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses what another user of this machine can change. Operators carry their own files on sticks.
 pub fn refuse_of_users(path: &Path) -> Result<(), Failure> {
-    if removable::is_on_stick(path) {
+    if medium(path)? == Some(Medium::Stick) {
         return Ok(());
     }
     refuse_changeable(path)
@@ -396,25 +406,25 @@ pub fn refuse_of_users(path: &Path) -> Result<(), Failure> {
 
 /// Refuses a file whose owner and mode do not tell who can change it.
 pub fn refuse_foreign(path: &Path) -> Result<(), Failure> {
-    foreign(path).map_or(Ok(()), |text| Err(name_a_copy(path, text)))
+    foreign(path)?.map_or(Ok(()), |text| Err(name_a_copy(path, text)))
 }
 
 /// Refuses such a directory, for private keys and for files that this machine relies on later.
 pub fn refuse_foreign_place(directory: &Path) -> Result<(), Failure> {
     let hint = "name a directory on a disk that stays in this machine";
     let refusal = |text| Err(Failure::new(Exit::Refused, text, hint));
-    foreign(directory).map_or(Ok(()), refusal)
+    foreign(directory)?.map_or(Ok(()), refusal)
 }
 
 /// Says that a path is on a disk that anybody may have had, or on another machine's.
-fn foreign(path: &Path) -> Option<String> {
+fn foreign(path: &Path) -> Result<Option<String>, StoreError> {
     let at = path.display();
-    if removable::is_on_share(path) {
-        return Some(format!(
+    Ok(medium(path)?.map(|medium| match medium {
+        Medium::Share => format!(
             "{at} is on a share, where the owner that is shown need not be who can change it"
-        ));
-    }
-    removable::holds(path).then(|| format!("{at} is on a removable disk"))
+        ),
+        Medium::Image | Medium::Stick => format!("{at} is on a removable disk"),
+    }))
 }
 
 fn name_a_copy(path: &Path, text: String) -> Failure {
@@ -437,11 +447,14 @@ fn refuse_disguised(root: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The command that copies a file or directory to the home directory.
+/// The command that copies a file to the home directory. A directory goes into a new, private one: it may hold devices and links.
 pub fn copy(path: &Path) -> String {
-    let name = path.display().to_string();
-    let recursive = if path.is_dir() { "-rL " } else { "" };
-    format!("cp {recursive}{} ~/", quoted(&name))
+    let name = quoted(&path.display().to_string());
+    if path.is_dir() {
+        format!("cp -rv {name} \"$(mktemp -d -p ~)\"")
+    } else {
+        format!("cp {name} ~/")
+    }
 }
 
 /// Fails for an id that is no certificate of the profile.

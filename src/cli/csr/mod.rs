@@ -3,7 +3,6 @@
 mod key;
 mod pipe;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
@@ -20,7 +19,7 @@ use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::host::clock;
 use crate::node::inventory::Inventory;
-use crate::node::profile::{Profile, builtin};
+use crate::node::profile::Profile;
 use crate::observe::Depth;
 use crate::ops::csr::files::Files;
 use crate::ops::csr::generate;
@@ -34,10 +33,10 @@ use crate::pki::cert_template::Usage;
 use crate::pki::issue::Authority;
 use crate::pki::name::{printable, quoted, quoted_path};
 use crate::plan::Policy;
-use crate::plan::csr_folder::terms::Terms;
-use crate::report::text::labelled;
+use crate::plan::csr_folder::terms::{self, Terms};
+use crate::report::text::{command, labelled};
 
-/// At most this many requests are listed; of more, only the counts are printed.
+/// At most this many requests are listed; of more, only those that are signed.
 const MAX_LISTED: usize = 50;
 
 /// Whether the command prints requests or certificates instead of writing them to a folder. Then its output is JSON.
@@ -164,12 +163,13 @@ fn show_made(
         .node
         .name
         .as_ref()
-        .filter(|_| profile.admin.is_empty());
+        .filter(|_| terms::is_limited(profile));
     let node = name.map_or_else(String::new, |name| format!(" --node {}", quoted(name)));
-    stdout(&format!(
-        "  rescue-kit csr sign {out} --profile {}{node} --ca-cert ca.crt --ca-key ca.key\n",
-        quoted(&manifest.profile)
-    ));
+    let (layout, digest) = (quoted(&manifest.profile), made.sha256);
+    let sign = format!(
+        "rescue-kit csr sign {out} --profile {layout}{node} --ca-cert ca.crt --ca-key ca.key --sha256={digest}"
+    );
+    stdout(&command(2, &sign));
     stdout(&format!("  rescue-kit csr install {out}\n"));
 }
 
@@ -236,17 +236,10 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
             .map(|text| usage(text))
             .collect::<Result<_, _>>()?,
     };
-    let profiles = profiles(context)?;
+    let profile = profile(context, args)?;
     let max_validity = config::validity(&args.max_validity)?;
     let is_text = pipe::is_stdio(&args.folder);
     let asks = !context.global.check && !context.global.yes && context.can_ask();
-    let is_seen = asks || context.global.check;
-    if (is_text || !args.node.is_empty() || !is_seen) && context.global.profile.is_none() {
-        // Else a worker could say that it is a control plane, and get an administrator's credential, if nobody looks.
-        let text = "the layout of a node decides which certificates it may have, and none is given";
-        let hint = "--profile kubeadm-worker, or another: rescue-kit profile list";
-        return Err(Failure::usage(text, hint));
-    }
     let input = is_text.then(|| pipe::requests(args)).transpose()?;
     let nodes = match &input {
         Some(input) => input.texts.iter().map(|(name, _)| name.clone()).collect(),
@@ -269,7 +262,7 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
     }
     let mut signing = Signing {
         authority: &authority,
-        profiles: &profiles,
+        profile: &profile,
         nodes: &nodes,
         manifests: &args.sha256,
         terms: &terms,
@@ -310,6 +303,9 @@ fn report(
     args: &Sign,
 ) -> Result<Exit, Failure> {
     let count = |state| signed.count(state);
+    if !context.json() && !context.global.quiet {
+        list(signed);
+    }
     if let Some(failure) = refusal(signed) {
         return Err(failure);
     }
@@ -326,17 +322,6 @@ fn report(
         let payload = payload(authority, signed);
         context.answer("csr", None, count(State::Signed) > 0, payload);
         return Ok(Exit::Done);
-    }
-    // Whoever asks must not be able to hide a request behind many others that concern nobody.
-    let is_signed = |row: &&Row| matches!(row.state, State::Acceptable | State::Signed);
-    let is_short = signed.requests.len() <= MAX_LISTED;
-    let counts =
-        context.global.check || signed.requests.iter().filter(is_signed).count() <= MAX_LISTED;
-    if !context.global.quiet {
-        let rows = signed.requests.iter();
-        for row in rows.filter(|row| is_short || (counts && is_signed(row))) {
-            stdout(&line(row));
-        }
     }
     if context.global.check {
         let count = count(State::Acceptable);
@@ -359,6 +344,19 @@ fn report(
         ));
     }
     Ok(Exit::Done)
+}
+
+/// Lists all that is signed, however many other requests there are, and those if they are few and none is refused.
+fn list(signed: &Signed) {
+    let is_short = signed.requests.len() <= MAX_LISTED
+        && signed.count(State::Refused) == 0
+        && signed.count(State::Elsewhere) < signed.requests.len();
+    let is_signed = |row: &&Row| matches!(row.state, State::Acceptable | State::Signed);
+    let rows = signed
+        .requests
+        .iter()
+        .filter(|row| is_short || is_signed(row));
+    stdout(&rows.map(line).collect::<String>());
 }
 
 /// The failure if a request was refused.
@@ -462,17 +460,23 @@ fn usage(text: &str) -> Result<Usage, Failure> {
     })
 }
 
-/// The profiles that manifests may name: that of `--profile`, else the built-in ones.
-fn profiles(context: &Context) -> Result<BTreeMap<String, Profile>, Failure> {
-    let choices = if let Some(text) = &context.global.profile {
-        vec![config::profile_choice(text)?]
-    } else {
-        let names = builtin::names().map(str::to_owned);
-        names.map(target::ProfileChoice::Named).collect()
+/// The layout of the nodes that ask. The operator says what and who they are: a worker could claim to be a control plane, or another node.
+fn profile(context: &Context, args: &Sign) -> Result<Profile, Failure> {
+    let Some(text) = &context.global.profile else {
+        let text = "the layout of a node decides which certificates it may have, and none is given";
+        let hint = "--profile kubeadm-worker, or another: rescue-kit profile list";
+        return Err(Failure::usage(text, hint));
     };
-    let profiles = choices.iter().map(|choice| {
-        let profile = target::named(choice)?;
-        Ok((profile.name.clone(), profile))
-    });
-    profiles.collect()
+    let profile = target::named(&config::profile_choice(text)?)?;
+    if terms::is_limited(&profile) && args.node.is_empty() && !pipe::is_stdio(&args.folder) {
+        let text = format!(
+            "a node of the layout {} gets certificates for its own name only, and none is given",
+            profile.name
+        );
+        return Err(Failure::usage(
+            text,
+            "--node NAME, or for several folders: --node NAME,NAME",
+        ));
+    }
+    Ok(profile)
 }

@@ -44,15 +44,12 @@ pub(super) fn requests(args: &Sign) -> Result<Input, Failure> {
             is_one: true,
         });
     }
-    let hint =
-        "for one node: --node NAME; for several: an object with the text of each node by its name";
+    let hint = "for one node: --node NAME; for several: --many, and an object with the text of each node by its name";
     match value {
-        Value::Object(texts) if args.node.is_empty() && !texts.contains_key("schema") => {
-            Ok(Input {
-                texts: texts.into_iter().collect(),
-                is_one: false,
-            })
-        },
+        Value::Object(texts) if args.many && !texts.contains_key("schema") => Ok(Input {
+            texts: texts.into_iter().collect(),
+            is_one: false,
+        }),
         _ => Err(Failure::usage(
             "stdin does not say which nodes the requests must be from",
             hint,

@@ -12,7 +12,7 @@ use crate::diagnose::ca_generations::{Generations, Position};
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::remedy::Remedy;
 use crate::node::inventory::{
-    AuthorityState, CredentialState, Found, FoundKind, Inventory, KeyPairState, Placement,
+    AuthorityState, CredentialState, Found, FoundKind, Inventory, KeyPairState, Placement, Scope,
 };
 use crate::node::location::Observed;
 use crate::node::profile::{Profile, Software};
@@ -243,8 +243,8 @@ pub fn findings(
 /// Names the remedy for a certificate that other software renews.
 fn leave_to(software: &Software, finding: &mut Finding, inventory: &Inventory) {
     if matches!(
-        finding.remedy,
-        Remedy::ChangeMode(..) | Remedy::ChangeOwner(..)
+        finding.code,
+        Code::Exposed | Code::LooseMode | Code::ForeignOwner
     ) {
         return;
     }
@@ -603,7 +603,7 @@ fn key_pair_finding(pair: &KeyPairState) -> Option<Finding> {
         pair.id,
         pair.private_path.display()
     );
-    let hint = "restore it from a backup: rescue-kit backup list (a new key would invalidate every service-account token)";
+    let hint = "a new key would invalidate every service-account token, so restore it: rescue-kit backup list";
     Some(finding(
         Code::KeyPair,
         Severity::Critical,
@@ -679,11 +679,18 @@ fn mode_findings(
         return Vec::new();
     };
     let (mode, at) = (version.meta.mode, path.display());
+    // chmod follows links, and the path of a copy names another file on this machine.
+    let is_here = matches!(inventory.scope, Scope::Live | Scope::Local);
+    let change_mode = || match version.meta.uid {
+        _ if !is_here => format!("on the node itself, give it the mode {expected:04o}").into(),
+        0 => Remedy::RestrictMode(mode & !expected, path.to_path_buf()),
+        uid => format!("as the user {uid}, not as root, give it the mode {expected:04o}").into(),
+    };
     let mut all = Vec::new();
     if secret && mode & !expected & 0o077 != 0 {
         let text =
             format!("{at} holds a private key that other users can access (mode {mode:04o})");
-        let remedy = Remedy::ChangeMode(expected, path.to_path_buf());
+        let remedy = change_mode();
         all.push(finding(
             Code::Exposed,
             Severity::Warning,
@@ -693,7 +700,7 @@ fn mode_findings(
         ));
     } else if mode & !expected & 0o777 != 0 {
         let text = format!("{at} has mode {mode:04o}, looser than {expected:04o}");
-        let remedy = Remedy::ChangeMode(expected, path.to_path_buf());
+        let remedy = change_mode();
         all.push(finding(
             Code::LooseMode,
             Severity::Info,
@@ -703,9 +710,9 @@ fn mode_findings(
         ));
     }
     let owner = (version.meta.uid, version.meta.gid);
-    if let Some(expected) = expected_owner.filter(|expected| *expected != owner) {
+    if expected_owner.is_some_and(|expected| expected != owner) {
         let text = format!("{at} belongs to {}:{}", owner.0, owner.1);
-        let remedy = Remedy::ChangeOwner(expected.0, expected.1, path.to_path_buf());
+        let remedy = "check that this owner may have the file";
         all.push(finding(
             Code::ForeignOwner,
             Severity::Info,

@@ -17,7 +17,7 @@ use super::rights::Rights;
 use super::rundir::RunDir;
 use super::walk::{HANDLE, walk_with};
 use super::{StoreError, failed, retry};
-use crate::host::removable;
+use crate::host::removable::Medium;
 
 /// A directory for new files.
 pub struct Destination {
@@ -136,7 +136,7 @@ pub(super) fn follow(path: &Path, made: Made) -> Result<OwnedFd, StoreError> {
         rights.pass(file, stat, own);
         let is_ours = [0, own].contains(&stat.st_uid);
         let is_link = file_type(stat) == FileType::Symlink;
-        is_carried |= is_link && removable::has(stat.st_dev);
+        is_carried |= is_link && Medium::of(file).is_some();
         if let Rights::User { uid, .. } = rights
             && (is_link || made == Made::ByUs && is_shared && !is_ours)
         {
@@ -147,17 +147,50 @@ pub(super) fn follow(path: &Path, made: Made) -> Result<OwnedFd, StoreError> {
             is_shared = is_ours && Rights::writer(file, stat, own) != Rights::Own;
         }
     });
+    if is_carried {
+        return Err(carried_link(path));
+    }
     let (directory, _) = found.map_err(failed!(Open, path))?;
     match foreign {
-        None if is_carried => Err(StoreError::Refused {
-            path: path.to_path_buf(),
-            why: "leads through a link on a removable disk".to_owned(),
-        }),
         None => Ok(directory),
         Some(uid) => Err(StoreError::Others {
             path: path.to_path_buf(),
             uid,
         }),
+    }
+}
+
+/// The medium of a file or directory, or of its nearest existing parent; `None` for a disk of this machine.
+pub fn medium(path: &Path) -> Result<Option<Medium>, StoreError> {
+    Ok(nearest(path)?.and_then(|file| Medium::of(file.as_fd())))
+}
+
+/// Refuses a path with a link on a removable disk or a share. Anybody may have made it, and it can lead to any file of this machine.
+pub fn refuse_carried_links(path: &Path) -> Result<(), StoreError> {
+    nearest(path).map(drop)
+}
+
+/// The last file or directory that a path reaches.
+fn nearest(path: &Path) -> Result<Option<OwnedFd>, StoreError> {
+    let root = rustix::fs::open("/", HANDLE, Mode::empty()).map_err(failed!(Open, path))?;
+    let (mut last, mut is_carried) = (None, false);
+    let found = walk_with(root.as_fd(), &absolute(path)?, |file, stat| {
+        is_carried |= file_type(stat) == FileType::Symlink && Medium::of(file).is_some();
+        last = Some(rustix::io::fcntl_dupfd_cloexec(file, 0));
+    });
+    match found {
+        _ if is_carried => Err(carried_link(path)),
+        Ok(_) | Err(Errno::NOENT | Errno::NOTDIR | Errno::ACCESS) => {
+            last.transpose().map_err(failed!(Read, path))
+        },
+        Err(error) => Err(failed!(Read, path)(error)),
+    }
+}
+
+fn carried_link(path: &Path) -> StoreError {
+    StoreError::Refused {
+        path: path.to_path_buf(),
+        why: "leads through a link on a removable disk or a share".to_owned(),
     }
 }
 

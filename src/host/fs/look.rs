@@ -13,7 +13,7 @@ use super::attributes;
 use super::descriptor::{
     file_type, label_of, label_of_link, meta, open_noatime, read_bounded, size,
 };
-use super::walk::read_link;
+use super::walk::{ESCAPES, read_link};
 use super::{StoreError, failed};
 use crate::node::location::{Blob, Observed, Place, Version};
 use crate::pki::digest::Digest;
@@ -131,6 +131,9 @@ pub(super) fn observed_error<T>(
             )
         },
         (Errno::ACCESS | Errno::PERM, _) => "permission denied".to_owned(),
+        (ESCAPES, _) => {
+            "is behind a link of another user that leads out of his directories".to_owned()
+        },
         (Errno::LOOP, _) => LOOP.to_owned(),
         (Errno::NOTDIR, _) => "lies below something that is not a directory".to_owned(),
         (Errno::NAMETOOLONG, _) => "has a name that is too long".to_owned(),

@@ -17,6 +17,7 @@ use super::attributes::{Writer, acl_writer};
 use super::descriptor::file_type;
 use super::disk::{Disk, check};
 use super::walk::{MAX_LINKS, entry, read_link, walk_with};
+use crate::host::removable::mount_table;
 
 /// `FUSE_SUPER_MAGIC` and `PROC_SUPER_MAGIC` of `linux/magic.h`.
 const FUSE: i64 = 0x6573_5546;
@@ -141,7 +142,7 @@ fn mounter(file: BorrowedFd<'_>, stat: &Stat) -> Option<u32> {
         return None;
     }
     let device = format!("{}:{}", major(stat.st_dev), minor(stat.st_dev));
-    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let mounts = mount_table();
     Some(mounted_by(&mounts, &device)).filter(|uid| *uid != 0)
 }
 

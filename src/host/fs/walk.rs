@@ -2,6 +2,9 @@
 //!
 //! Both ways give the same result: absolute links start at the root, `..` stops there, magic links of `/proc` are not followed,
 //! and more than 40 links are an error.
+//!
+//! A link of another user may lead only into directories of that user. Otherwise the account of etcd, which owns the directory with its
+//! certificates, could make root read and replace any file.
 
 use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
@@ -11,8 +14,13 @@ use std::path::{Component, Path, PathBuf};
 
 use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, Stat};
 use rustix::io::Errno;
+use rustix::process::geteuid;
 
+use super::descriptor::file_type;
 use super::retry;
+
+/// The error for a link of another user that leads out of his directories.
+pub(super) const ESCAPES: Errno = Errno::XDEV;
 
 /// As in the kernel (`MAXSYMLINKS`).
 pub(super) const MAX_LINKS: usize = 40;
@@ -29,7 +37,7 @@ pub(super) const HANDLE: OFlags = OFlags::PATH
 /// How paths are resolved.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Resolver {
-    /// `openat2` with `RESOLVE_IN_ROOT`.
+    /// `openat2` with `RESOLVE_IN_ROOT`, for paths without links.
     Kernel,
     /// [`walk`], component by component.
     Steps,
@@ -46,18 +54,44 @@ impl Resolver {
 
     /// Opens a directory as a handle, following links.
     pub(super) fn directory(self, root: BorrowedFd<'_>, path: &Path) -> Result<OwnedFd, Errno> {
-        if self == Self::Steps {
-            return walk(root, path).map(|(directory, _)| directory);
-        }
-        // `openat2` fails with EAGAIN if a concurrent rename races with a `..`.
-        for _ in 0..16 {
+        if self == Self::Kernel {
             match by_kernel(root, path) {
-                Err(Errno::AGAIN | Errno::INTR) => {},
+                // A link, or a concurrent rename that raced with a `..`.
+                Err(Errno::LOOP | Errno::AGAIN | Errno::INTR) => {},
                 other => return other,
             }
         }
-        walk(root, path).map(|(directory, _)| directory)
+        confined(root, path, Vec::new())
     }
+}
+
+/// The owner of a link, unless that is root or the user of this thread.
+fn other_owner(link: &Stat) -> Option<u32> {
+    Some(link.st_uid).filter(|uid| *uid != 0 && *uid != geteuid().as_raw())
+}
+
+/// Opens a directory that must lie in one of each user whose link led there: the `owners` so far, and those on this path.
+pub(super) fn confined(
+    root: BorrowedFd<'_>,
+    path: &Path,
+    mut owners: Vec<u32>,
+) -> Result<OwnedFd, Errno> {
+    let parents = descend(root, path, |_, stat| {
+        if file_type(stat) == FileType::Symlink {
+            owners.extend(other_owner(stat));
+        }
+    })?;
+    for uid in owners {
+        let inside = parents
+            .inside
+            .iter()
+            .map(|(_, directory)| directory.as_fd());
+        let is_his = |directory| rustix::fs::fstat(directory).is_ok_and(|stat| stat.st_uid == uid);
+        if !inside.chain([root]).any(is_his) {
+            return Err(ESCAPES);
+        }
+    }
+    parents.open()
 }
 
 /// Opens a directory and returns its path without links.
@@ -69,8 +103,21 @@ pub(super) fn walk(root: BorrowedFd<'_>, path: &Path) -> Result<(OwnedFd, PathBu
 pub(super) fn walk_with(
     root: BorrowedFd<'_>,
     path: &Path,
-    mut pass: impl FnMut(BorrowedFd<'_>, &Stat),
+    pass: impl FnMut(BorrowedFd<'_>, &Stat),
 ) -> Result<(OwnedFd, PathBuf), Errno> {
+    let parents = descend(root, path, pass)?;
+    let names = parents.inside.iter().map(|(name, _)| name);
+    Ok((
+        parents.open()?,
+        Path::new("/").join(names.collect::<PathBuf>()),
+    ))
+}
+
+fn descend<'a>(
+    root: BorrowedFd<'a>,
+    path: &Path,
+    mut pass: impl FnMut(BorrowedFd<'_>, &Stat),
+) -> Result<Parents<'a>, Errno> {
     let mut parents = Parents {
         root,
         inside: Vec::new(),
@@ -104,15 +151,7 @@ pub(super) fn walk_with(
             ahead.push_front(name);
         }
     }
-    let real = Path::new("/").join(
-        parents
-            .inside
-            .iter()
-            .map(|(name, _)| name)
-            .collect::<PathBuf>(),
-    );
-    let directory = retry(|| rustix::fs::openat(parents.here(), ".", HANDLE, Mode::empty()))?;
-    Ok((directory, real))
+    Ok(parents)
 }
 
 /// Opens a handle of any file, directory or link.
@@ -122,6 +161,15 @@ pub(super) fn entry(directory: BorrowedFd<'_>, name: &OsStr) -> Result<(OwnedFd,
     // A user's file system can return any error, also that there is nothing.
     let stat = rustix::fs::fstat(&entry).map_err(|_| Errno::ACCESS)?;
     Ok((entry, stat))
+}
+
+/// The target of a link and its [`other_owner`], both from one handle: the name may be exchanged at any time.
+pub(super) fn link_with_owner(
+    directory: BorrowedFd<'_>,
+    name: &OsStr,
+) -> Result<(PathBuf, Option<u32>), Errno> {
+    let (link, stat) = entry(directory, name)?;
+    Ok((read_link(link.as_fd(), OsStr::new(""))?, other_owner(&stat)))
 }
 
 pub(super) fn read_link(directory: BorrowedFd<'_>, name: &OsStr) -> Result<PathBuf, Errno> {
@@ -140,6 +188,10 @@ impl Parents<'_> {
         self.inside
             .last()
             .map_or(self.root, |(_, directory)| directory.as_fd())
+    }
+
+    fn open(&self) -> Result<OwnedFd, Errno> {
+        retry(|| rustix::fs::openat(self.here(), ".", HANDLE, Mode::empty()))
     }
 
     /// Enters `name`, or returns the target if it is a link.
@@ -168,7 +220,7 @@ fn by_kernel(root: BorrowedFd<'_>, path: &Path) -> Result<OwnedFd, Errno> {
         path,
         OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC,
         Mode::empty(),
-        ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS,
+        ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS,
     )
 }
 

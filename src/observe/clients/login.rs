@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use zeroize::Zeroizing;
 
-use super::{Access, ClientError, name_at, read};
+use super::{Access, ClientError, name_at, read, read_within};
+use crate::host::fs::rights::NOBODY;
 use crate::host::fs::{Disk, Rights};
 use crate::host::https::{Client, Endpoint};
 use crate::host::kube::Kube;
@@ -17,6 +18,9 @@ use crate::node::profile::Role;
 use crate::pki::cert::Cert;
 use crate::pki::key::PrivateKey;
 use crate::pki::token::Token;
+
+/// The largest file that the kubeconfig of a user may name, in bytes.
+const MOST_NAMED: u64 = 1 << 20;
 
 /// Resolves server names; a rescue works without DNS.
 const HOSTS: &str = "/etc/hosts";
@@ -77,7 +81,7 @@ impl<'a> Login<'a> {
         match material {
             Material::Absent => Ok(None),
             Material::Embedded(bytes) => Ok(Some(bytes.clone())),
-            Material::File(path) => read_by(self.rights, self.disk, &self.beside(path)).map(Some),
+            Material::File(path) => self.named(path).map(Some),
         }
     }
 
@@ -94,7 +98,7 @@ impl<'a> Login<'a> {
             Bearer::Absent => return Ok(None),
             Bearer::Embedded(text) => text.clone(),
             Bearer::File(path) => {
-                let bytes = read_by(self.rights, self.disk, &self.beside(path))?;
+                let bytes = self.named(path)?;
                 Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned())
             },
         };
@@ -144,6 +148,18 @@ impl<'a> Login<'a> {
             Some(token) => client.with_bearer(token),
             None => client,
         }))
+    }
+
+    /// Reads a file that the kubeconfig names.
+    fn named(&self, path: &Path) -> Result<Zeroizing<Vec<u8>>, ClientError> {
+        let (disk, path) = (self.disk, self.beside(path));
+        let Rights::User { uid, gid } = self.rights else {
+            return read(disk, &path);
+        };
+        // The owner of a directory need not be in its group, which may be root's.
+        let gid = if uid == NOBODY { gid } else { NOBODY };
+        let read = Rights::User { uid, gid }.act(|| read_within(disk, &path, MOST_NAMED));
+        read.map_err(ClientError::Store)?
     }
 
     fn beside(&self, path: &Path) -> PathBuf {

@@ -281,7 +281,15 @@ impl<'a> Access<'a> {
 }
 
 fn read(disk: &Disk, path: &Path) -> Result<zeroize::Zeroizing<Vec<u8>>, ClientError> {
-    match disk.read(&Place::File(path.to_path_buf())) {
+    read_within(disk, path, crate::host::fs::disk::LIMIT)
+}
+
+fn read_within(
+    disk: &Disk,
+    path: &Path,
+    limit: u64,
+) -> Result<zeroize::Zeroizing<Vec<u8>>, ClientError> {
+    match disk.read_within(&Place::File(path.to_path_buf()), limit) {
         Ok(Observed::Present((_, Blob::File(bytes)))) => Ok(bytes),
         Ok(Observed::Unknown(why)) => Err(ClientError::Unreadable {
             path: path.to_path_buf(),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::listing::kubeconfig::{Acceptance, Answer, Proof, Row};
-use crate::host::fs::{Disk, StoreError};
+use crate::host::fs::{Disk, Rights, StoreError};
 use crate::host::https::HttpsError;
 use crate::host::kube::KubeError;
 use crate::host::parallel;
@@ -124,10 +124,10 @@ struct Search<'a> {
 impl Search<'_> {
     fn start(&mut self, directory: &Path) -> Result<(), StoreError> {
         let rights = self.disk.rights_at(directory, self.owner)?;
-        (self.left, self.bytes) = if rights.are_of_user() {
-            (MOST, MOST_BYTES)
-        } else {
+        (self.left, self.bytes) = if rights == Rights::Own {
             (usize::MAX, u64::MAX)
+        } else {
+            (MOST, MOST_BYTES)
         };
         self.below(directory, DEPTH)
     }

@@ -3,7 +3,7 @@
 //! Each folder or text is from one node, and all its requests are checked before the first is signed. The cores work on one
 //! folder each, so that ten thousand requests need no more memory than a few.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde_json::Value;
@@ -30,8 +30,11 @@ use crate::plan::csr_folder::{Entry, Issuer, MANIFEST, Manifest};
 /// How many seconds this machine's clock may be behind the requesting node's.
 const SKEW: i64 = 600;
 
-/// The common names of kubeadm's CAs.
-const KNOWN_NAMES: [&str; 3] = ["kubernetes", "etcd-ca", "front-proxy-ca"];
+/// The ids of etcd's CAs in layouts. Mostly they are one.
+const ETCD_CAS: [&str; 2] = ["etcd-ca", "etcd-peer-ca"];
+
+/// How many requests outside of the manifest are named. One node must not be able to fill the answer for all.
+const MOST_UNNAMED: usize = 10;
 
 const ASK_AGAIN: &str = "ask for the folder again";
 const ASK_NODE_AGAIN: &str = "run this on the node again: rescue-kit csr generate --out -";
@@ -40,8 +43,8 @@ const DO_NOT: &str = "do not sign it; ask for the folder again";
 /// The CA and the rules by which it signs.
 pub struct Signing<'a> {
     pub authority: &'a Authority,
-    /// The allowed profiles by name; a manifest names one of them.
-    pub profiles: &'a BTreeMap<String, Profile>,
+    /// The layout of the nodes, according to the operator.
+    pub profile: &'a Profile,
     /// The nodes that the requests must be from, according to the operator; each has a folder of its name, or the only folder.
     /// If empty, the manifests say whose requests they are.
     pub nodes: &'a BTreeSet<String>,
@@ -236,7 +239,7 @@ impl Signing<'_> {
             let file = entry.request_file();
             Box::new(Row::refused(folder.name, &file, why, hint))
         };
-        if !folder.ours.contains(&entry.signer) || self.is_of_other_ca(folder, entry) {
+        if !folder.ours.contains(&entry.signer) || self.is_of_other_ca(entry) {
             return Err(Box::new(Row::of(folder.name, entry, State::Elsewhere)));
         }
         let at = folder.manifest.at;
@@ -254,16 +257,19 @@ impl Signing<'_> {
         let text = text.ok_or_else(|| refuse("is missing", ASK_AGAIN))?;
         let request = Request::from_pem(&text);
         let request = request.map_err(|error| refuse(&error.to_string(), ASK_AGAIN))?;
-        let Some(profile) = self.profiles.get(&folder.manifest.profile) else {
+        if folder.manifest.profile != self.profile.name {
             let name = printable(&folder.manifest.profile);
             let why = format!("has the profile `{name}`, which is not known or not allowed here");
-            return Err(refuse(&why, "name the node's profile: --profile NAME|FILE"));
-        };
+            return Err(refuse(
+                &why,
+                "do not sign it, unless you know that the node has that layout: --profile NAME|FILE",
+            ));
+        }
         let node = match folder.node {
             Some(name) => Asker::Known(name),
             None => Asker::Claimed(folder.manifest.node.name.as_deref()),
         };
-        let refusals = self.terms.refusals(&request, entry, profile, node);
+        let refusals = self.terms.refusals(&request, entry, self.profile, node);
         if !refusals.is_empty() {
             let why = refusals.iter();
             let why = why.map(|refusal| (refusal.to_string(), refusal.hint().to_owned()));
@@ -379,32 +385,26 @@ impl Signing<'_> {
     /// Whether the layout has this certificate signed by another CA than this one, which kubeadm and others name so that it can be
     /// told apart. A manifest could claim anything: with a certificate of etcd's CA, a worker could change all data of the cluster, and
     /// the cluster's CA could make it the API server. Some name all CAs `kubernetes`: then the operator names the certificate.
-    fn is_of_other_ca(&self, folder: &Folder, entry: &Entry) -> bool {
-        let profile = self.profiles.get(&folder.manifest.profile);
-        let rule = profile.and_then(|profile| profile.credential.get(&entry.id));
-        let Some((profile, rule)) = profile.zip(rule) else {
+    fn is_of_other_ca(&self, entry: &Entry) -> bool {
+        let profile = self.profile;
+        let Some(rule) = profile.credential.get(&entry.id) else {
             return false;
         };
-        let own = self.authority.cert.subject.common_name();
-        let Some(own) = own.filter(|own| KNOWN_NAMES.contains(&own.as_str())) else {
-            return false;
-        };
-        if own != "kubernetes" {
-            return rule.signer != own;
-        }
-        let mut names = profile.authority.values().map(|authority| &authority.name);
-        let is_other = match profile.authority.get(&rule.signer).map(|ca| &ca.name) {
-            Some(Some(name)) => *name != own,
-            _ if names.any(|name| name.as_ref() == Some(&own)) => true,
-            // These groups mean nothing to etcd, but much to the API server.
-            _ => {
-                rule.signer == "etcd-ca"
-                    && entry
-                        .asks
-                        .groups
-                        .iter()
-                        .any(|group| group.starts_with("system:"))
-            },
+        let is_for_etcd = ETCD_CAS.contains(&rule.signer.as_str());
+        // These groups mean nothing to etcd, but much to the API server.
+        let mut groups = entry.asks.groups.iter();
+        let opens_api = is_for_etcd && groups.any(|group| group.starts_with("system:"));
+        let mut names = profile.authority.values().map(|ca| ca.name.as_deref());
+        let name = profile
+            .authority
+            .get(&rule.signer)
+            .and_then(|ca| ca.name.as_deref());
+        let is_other = match self.authority.cert.subject.common_name().as_deref() {
+            Some("etcd-ca") => return !is_for_etcd,
+            Some(own @ "front-proxy-ca") => return rule.signer != own,
+            own @ Some("kubernetes") if name.is_some() => name != own,
+            own @ Some("kubernetes") => opens_api || names.any(|name| name == own),
+            _ => opens_api && profile.admin.is_empty(),
         };
         is_other && !self.only.contains(&entry.id)
     }
@@ -434,6 +434,7 @@ impl Folder<'_> {
             "move it away, or ask for the folder again",
         );
         unnamed
+            .take(MOST_UNNAMED)
             .map(|file| Row::refused(self.name, file, why, hint))
             .collect()
     }

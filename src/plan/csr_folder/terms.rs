@@ -94,7 +94,7 @@ impl Terms {
             .iter()
             .filter(|id| !CHECKED.contains(&id.as_str()));
         let unchecked: Vec<String> = unchecked.cloned().collect();
-        if (is_worker(profile) || has_shared_ca(profile)) && !unchecked.is_empty() {
+        if is_limited(profile) && !unchecked.is_empty() {
             found.push(Refusal::Extensions(unchecked));
         }
         if !request.wish.unreadable.is_empty() {
@@ -156,9 +156,9 @@ impl Terms {
             return Vec::new();
         };
         let users = asks.common_name.iter().filter(|_| logs_in);
-        // A tenant can have the name of the user who may do everything in etcd.
-        let is_root = |name: &str| name == "root" && has_shared_ca(profile);
-        let users = users.filter(|name| is_root(name) || !is_user(&rule.create, node, name));
+        // A tenant can have the name of any user of the store, so the operator names the user.
+        let is_of_store = is_shared(profile, &rule.signer);
+        let users = users.filter(|name| is_of_store || !is_user(&rule.create, node, name));
         // Companies put their own name into the certificates of servers.
         let groups = asks.groups.iter();
         let groups = groups.filter(|name| logs_in || name.starts_with("system:"));
@@ -171,8 +171,7 @@ impl Terms {
     }
 
     /// The names that match no pattern. Without patterns, the names of a worker or a kubelet that are not those of the node that the
-    /// operator named: with the name or address of the API server, its certificate could stand in for the API server. If he named no
-    /// node, he sees the common name, which must be one that the profile gives.
+    /// operator named: with the name or address of the API server, its certificate could stand in for the API server.
     fn foreign_names(
         &self,
         asks: &Asks,
@@ -189,28 +188,20 @@ impl Terms {
                 name.eq_ignore_ascii_case(node) || create.is_some_and(of_subject)
             },
         };
+        let is_kubelet = matches!(node, Asker::Known(_))
+            && create.is_some_and(|create| create.cn.starts_with(KUBELET));
+        if self.names.is_empty() && !is_limited(profile) && !is_kubelet {
+            return Vec::new();
+        }
         let matches = |name: &str| self.names.iter().any(|pattern| matches(pattern, name));
-        let sans = asks.sans.iter().map(ToString::to_string);
-        let names: Vec<String> = if !self.names.is_empty() {
-            let subject = asks.common_name.iter().chain(&asks.groups).cloned();
-            subject.chain(sans).collect()
-        } else if is_worker(profile)
-            || has_shared_ca(profile)
-            || matches!(node, Asker::Known(_))
-                && create.is_some_and(|create| create.cn.starts_with(KUBELET))
-        {
-            // Some clients accept a common name where there is no alternative name.
-            let is_given = |name: &String| {
-                let by_profile = create.is_some_and(|create| is_user(create, node, name));
-                matches!(node, Asker::Claimed(_)) && (by_profile || self.subjects.contains(name))
-            };
-            let common = asks.common_name.iter().filter(|name| !is_given(name));
-            common.cloned().chain(sans).collect()
-        } else {
-            Vec::new()
-        };
+        let groups = asks.groups.iter().filter(|_| !self.names.is_empty());
+        // Some clients accept a common name where there is no alternative name.
+        let subject = asks.common_name.iter().chain(groups);
+        let subject = subject
+            .filter(|name| !self.subjects.contains(name))
+            .cloned();
+        let names = subject.chain(asks.sans.iter().map(ToString::to_string));
         names
-            .into_iter()
             .filter(|name| !is_own(name) && !matches(name))
             .collect()
     }
@@ -228,10 +219,10 @@ fn has_shared_ca(profile: &Profile) -> bool {
     profile.authority.keys().any(|id| is_shared(profile, id))
 }
 
-/// Whether this is the layout of a worker. A control plane may have an administrator's credential, so it gains nothing by the name of
-/// another server.
-fn is_worker(profile: &Profile) -> bool {
-    profile.admin.is_empty()
+/// Whether a node of this layout would gain something by the name of another one, as a worker or a tenant does. A control plane may
+/// have an administrator's credential anyway.
+pub fn is_limited(profile: &Profile) -> bool {
+    profile.admin.is_empty() || has_shared_ca(profile)
 }
 
 /// Whether a profile gives this user name to a certificate of this node.
@@ -266,8 +257,15 @@ fn is_group(create: &Create, name: &str) -> bool {
     known.into_iter().any(|known| known == name)
 }
 
-/// Whether a pattern matches a name; ignores letter case.
+/// Whether a pattern matches a name; ignores letter case. `10.0.1.*` matches addresses only, and a wildcard certificate needs `*` alone
+/// or a pattern with `**`.
 fn matches(pattern: &str, name: &str) -> bool {
+    let is_numeric = |text: &str| text.chars().all(|c| c.is_ascii_digit() || ".*".contains(c));
+    let is_for_addresses = is_numeric(pattern) && pattern.contains(|c: char| c.is_ascii_digit());
+    let takes_stars = pattern == "*" || pattern.contains("**");
+    if is_for_addresses && !is_numeric(name) || name.contains('*') && !takes_stars {
+        return false;
+    }
     has_parts(pattern.to_lowercase().split('*'), &name.to_lowercase())
 }
 
@@ -405,6 +403,7 @@ mod tests {
             ("10.*.1", "10.96.0.1"),
             ("a*b*c", "a-b-b-c"),
             ("*a*", "a"),
+            ("**.example.test", "*.example.test"),
         ] {
             assert!(matches(pattern, name), "{pattern} {name}");
         }
@@ -412,6 +411,8 @@ mod tests {
             ("", "x"),
             ("cp1", "cp10"),
             ("a*a", "a"),
+            ("10.0.1.*", "10.0.1.example.test"),
+            ("*.example.test", "*.example.test"),
             ("*b", "bc"),
             ("a*b*c", "ac"),
         ] {

@@ -17,7 +17,7 @@ use super::lock::{self, Lock};
 use super::look::{self, DirEntry};
 use super::rundir::RunDir;
 use super::secrets::Secrets;
-use super::walk::{self, HANDLE, MAX_LINKS, Resolver, read_link};
+use super::walk::{self, ESCAPES, HANDLE, MAX_LINKS, Resolver, link_with_owner};
 use super::{StoreError, failed, retry};
 use crate::node::location::{Blob, Kind, Meta, Observed, Place, Version};
 
@@ -95,6 +95,19 @@ impl Disk {
 
     /// Finds the entry of a place. `Present` also if the file is absent, as long as its directory exists.
     pub(super) fn entry(&self, at: &Place) -> Result<Observed<DirEntry>, StoreError> {
+        self.entry_by(at, |parent, owners| match owners {
+            [] => self.directory(parent),
+            _ => walk::confined(self.handle(), parent, owners.to_vec()),
+        })
+    }
+
+    /// `open` gets the path of a directory, and the other users whose links led there.
+    fn entry_by(
+        &self,
+        at: &Place,
+        open: impl Fn(&Path, &[u32]) -> Result<OwnedFd, Errno>,
+    ) -> Result<Observed<DirEntry>, StoreError> {
+        let mut owners = Vec::new();
         let mut path = at.path().to_path_buf();
         let mut last: Option<PathBuf> = None;
         for _ in 0..=MAX_LINKS {
@@ -104,7 +117,7 @@ impl Disk {
                     Err(error) => look::observed_error(error, at, last.as_deref())?,
                 });
             };
-            let directory = match self.directory(parent) {
+            let directory = match open(parent, &owners) {
                 Ok(directory) => directory,
                 Err(error) => return look::observed_error(error, at, last.as_deref()),
             };
@@ -124,10 +137,11 @@ impl Disk {
                     stat,
                 }));
             }
-            let target = match read_link(directory.as_fd(), name) {
-                Ok(target) => target,
+            let (target, owner) = match link_with_owner(directory.as_fd(), name) {
+                Ok(link) => link,
                 Err(error) => return look::observed_error(error, at, last.as_deref()),
             };
+            owners.extend(owner);
             path = parent.join(&target);
             last = Some(target);
         }
@@ -242,7 +256,7 @@ impl Disk {
         }
         let handle = match self.directory(directory) {
             Ok(handle) => handle,
-            Err(Errno::NOENT) => return Ok(Vec::new()),
+            Err(Errno::NOENT | ESCAPES) => return Ok(Vec::new()),
             Err(error) => return Err(failed!(List, directory)(error)),
         };
         let open = open_noatime(handle.as_fd(), OsStr::new("."), OFlags::DIRECTORY)
@@ -259,6 +273,7 @@ impl Disk {
     }
 
     /// Resolves all links in a path, also the last component. `None` if the target does not exist or the links loop.
+    /// This follows the links of every user, so the result is for comparisons.
     pub fn real_path(&self, path: &Path) -> Result<Option<PathBuf>, StoreError> {
         check(path)?;
         if self.secrets.is_some() {
@@ -272,7 +287,8 @@ impl Disk {
             Err(Errno::NOTDIR) => {},
             Err(error) => return Err(failed!(Read, path)(error)),
         }
-        match self.entry(&Place::File(path.to_path_buf()))? {
+        let open = |parent: &Path, _: &[u32]| Ok(directory(parent)?.0);
+        match self.entry_by(&Place::File(path.to_path_buf()), open)? {
             Observed::Present(DirEntry {
                 path: found,
                 name,

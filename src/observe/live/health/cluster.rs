@@ -8,7 +8,7 @@ use crate::host::kube::{Kube, KubeError, Lease};
 use crate::node::live_state::{Check, CheckKind};
 use crate::observe::clients::Access;
 use crate::observe::live::health::failed;
-use crate::pki::name::quoted;
+use crate::pki::name::is_id;
 use crate::pki::utc::Utc;
 
 /// Seconds after which the controllers mark a silent kubelet's node as lost (`--node-monitor-grace-period`).
@@ -25,7 +25,9 @@ pub(crate) fn waiting_requests(kube: &Kube) -> Result<BTreeMap<String, Value>, K
     let listed = kube.get(&format!("{REQUESTS}?{filter}"))?;
     let is_waiting = |item: &&Value| {
         let decided = item["status"]["conditions"].as_array();
-        decided.is_none_or(Vec::is_empty)
+        // The API takes any name, also one that kubectl would read as a flag. Kubelets use `csr-`.
+        let name = item["metadata"]["name"].as_str().unwrap_or_default();
+        decided.is_none_or(Vec::is_empty) && is_id(name) && !name.starts_with('-')
     };
     let items = listed["items"].as_array().into_iter().flatten();
     let mut waiting: Vec<&Value> = items.filter(is_waiting).collect();
@@ -52,10 +54,8 @@ fn approvals(kube: &Kube, node: Option<&str>) -> Vec<Check> {
         .map(|(node, request)| {
             let name = name(&request);
             let why = format!("{name}, for the kubelet's serving certificate, waits for approval");
-            let hint = format!(
-                "kubectl certificate approve {}; or: rescue-kit run --approve-serving",
-                quoted(&name)
-            );
+            let hint =
+                format!("rescue-kit run --approve-serving; or: kubectl certificate approve {name}");
             Check::new(CheckKind::Approval, &node, Some(why)).with_hint(hint)
         });
     let others = (!waiting.is_empty()).then(|| {
@@ -65,11 +65,9 @@ fn approvals(kube: &Kube, node: Option<&str>) -> Vec<Check> {
             nodes.len(),
             first_few(&nodes)
         );
-        let names: Vec<String> = waiting.values().map(|one| quoted(&name(one))).collect();
-        let hint = format!(
-            "check that each is from that node, then: kubectl certificate approve {}",
-            names.join(" ")
-        );
+        // No ready command: a node can ask for the name or the address of an API server.
+        let hint = "read the names and addresses in each: kubectl describe csr; if all are that node's own, and none is an API \
+                    server's: kubectl certificate approve NAME";
         Check::new(CheckKind::Approval, "other nodes", Some(why)).with_hint(hint)
     });
     own.into_iter().chain(others).collect()
@@ -131,7 +129,9 @@ pub(crate) fn renewed_ns(lease: &Lease) -> Option<i64> {
     let renewed = lease.renewed.as_deref()?.trim_end_matches('Z');
     let (seconds, micros) = renewed.split_once('.').unwrap_or((renewed, "0"));
     let seconds = Utc::parse(&format!("{seconds}Z"))?;
-    Some(seconds.unix() * SECOND + micros.parse::<i64>().ok()? * 1000)
+    // Each node writes its own lease.
+    let nanos = micros.parse::<i64>().ok()?.saturating_mul(1000);
+    Some(seconds.unix().saturating_mul(SECOND).saturating_add(nanos))
 }
 
 /// Nodes whose kubelets have been silent for so long that the controllers mark them as lost.

@@ -1,0 +1,80 @@
+//! Wraps hints, which mix sentences and commands.
+//!
+//! Operators paste the commands. Without a backslash at the end of a line, the shell would run the first word of the next one, which may be
+//! a name that another user chose.
+
+use crate::pki::name::printable;
+use crate::report::text::WIDTH;
+
+/// The programs with which the commands in hints begin.
+const PROGRAMS: [&str; 22] = [
+    "age",
+    "chattr",
+    "chmod",
+    "cp",
+    "crictl",
+    "ctr",
+    "df",
+    "etcdctl",
+    "etcdutl",
+    "journalctl",
+    "kubectl",
+    "mount",
+    "mv",
+    "openssl",
+    "rescue-kit",
+    "rm",
+    "sed",
+    "ss",
+    "ssh-keygen",
+    "systemctl",
+    "tail",
+    "umount",
+];
+
+/// Renders a hint after `indent` blanks. A command lasts from its program to a comma or semicolon.
+pub fn hint(indent: usize, text: &str) -> String {
+    let mut out = format!("{:indent$}hint:", "");
+    let margin = out.len();
+    let (mut column, mut is_command, mut is_quoted) = (margin, false, false);
+    let text = printable(text);
+    let mut words = text.split(' ').peekable();
+    while let Some(word) = words.next() {
+        let was_quoted = is_quoted;
+        is_quoted ^= is_command && word.replace(r"\'", "").matches('\'').count() % 2 == 1;
+        let ends = words.peek().is_none() || !is_quoted && word.ends_with([',', ';']);
+        let goes_on = (is_command || PROGRAMS.contains(&word)) && !ends;
+        let width = 1 + word.chars().count();
+        let room = if goes_on { WIDTH - " \\".len() } else { WIDTH };
+        if column > margin && column + width > room && !was_quoted {
+            let end = if is_command { " \\" } else { "" };
+            out.push_str(&format!("{end}\n{:margin$}", ""));
+            column = margin;
+        }
+        out.push_str(&format!(" {word}"));
+        column += width;
+        is_command = goes_on;
+    }
+    out + "\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn a_pasted_hint_is_one_command_wherever_it_is_wrapped() {
+        for length in 40..75 {
+            let text = hint(
+                2,
+                &format!("{}: cp /tmp/theirs 'a; b' last", "x".repeat(length)),
+            );
+            let pasted = &text[text.find("cp ").unwrap()..];
+            let script = format!("cp() {{ printf '<%s>' \"$@\"; }}; {pasted}");
+            let said = Command::new("sh").args(["-c", &script]).output().unwrap();
+            assert_eq!(said.stdout, b"</tmp/theirs><a; b><last>", "{text}");
+        }
+    }
+}

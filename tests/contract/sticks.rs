@@ -1,0 +1,81 @@
+//! Sticks that somebody else has prepared. Each is the image of a disk, mounted in a namespace of its own.
+
+use crate::harness::{BINARY, Node, Ran, other};
+
+/// Mounts a new file system at `$stick`, whose name is hard to read in the table of mounts, and defines `rk` and `refused`.
+const PREPARE: &str = r#"
+export HOME=$PWD/home RESCUE_KIT_ROOT=$PWD/root RESCUE_KIT_DESPITE_LIBRARIES=yes
+binary=$0 odd=$(printf 'my\n\377stick') stick=$PWD/stick pki=$PWD/root/etc/kubernetes/pki
+mkdir home "$odd"; ln -s "$odd" stick
+truncate --size 128M image; chown 1000 image; "mkfs.$1" -q image >/dev/null; mount -o loop image "$odd"
+rk() { "$binary" "$@"; }
+refused() {
+    why=$1 status=0; shift
+    rk "$@" >~/said 2>&1 || status=$?
+    [ $status = 5 ] && tr -s ' \n' ' ' <~/said | grep -q "$why" || { echo "$*: exit $status"; cat ~/said; exit 1; }
+}
+"#;
+
+fn with_stick(kind: &str, script: &str) -> Ran {
+    let node = Node::real("p256", "fresh");
+    let words = [
+        "--mount",
+        "sh",
+        "-euc",
+        &format!("{PREPARE}{script}"),
+        BINARY,
+        kind,
+    ];
+    other("unshare", &words, node.root.parent().unwrap()).exits(0)
+}
+
+#[test]
+fn new_keys_are_not_written_to_a_stick_however_it_is_named() {
+    let script = r#"cd stick
+        for out in new ./new new/er "$stick/new"; do
+            for what in ca sa; do refused 'is on a removable disk' $what rotate begin --out "$out" --yes; done
+        done
+        refused 'is on a removable disk' handover --out new
+        [ ! -e new ]"#;
+    for kind in ["ext4", "btrfs"] {
+        with_stick(kind, script);
+    }
+}
+
+#[test]
+fn no_link_on_a_stick_is_followed() {
+    let script = r#"ln -s "$pki" stick/folder; ln -s "$pki/ca.key" stick/file
+        for words in 'inspect --from stick/folder' 'ca export --out stick/folder/new' 'plan --out stick/folder/plan' \
+            'ca rotate trust --from stick/folder --yes' 'backup restore stick/folder --yes' 'plan --answers stick/file' \
+            'kit build --out stick/kit --binary stick/file' 'backup create --to stick --encrypt-to stick/file' \
+            'plan --from stick/file' 'run --all --yes --sign-key stick/file'; do
+            refused 'through a link on a removable disk' $words
+        done"#;
+    for kind in ["ext4", "btrfs"] {
+        with_stick(kind, script);
+    }
+}
+
+#[test]
+fn the_hint_for_a_directory_on_a_stick_replaces_no_file_of_the_operator() {
+    let script = r#"rk ca rotate begin --out new --yes; cp -r new stick; mkdir stick/new/.ssh
+        refused 'is on a removable disk' ca rotate trust --from stick/new --yes
+        eval "$(tr -s ' \n\\' ' ' <~/said | grep -o 'cp -.*"')"
+        [ ! -e ~/.ssh ]
+        rk ca rotate trust --from ~/tmp.*/new --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_backup_on_a_stick_undoes_a_rotation_only_with_its_digest() {
+    for what in ["ca", "sa"] {
+        let script = format!(
+            r#"rk backup create --to stick; mv stick/backup-* stick/newest.tar.gz
+            rk {what} rotate begin --out new --yes
+            for phase in trust sign drop; do rk {what} rotate $phase --from new --yes; done
+            refused 'no longer trusts' backup restore stick/newest.tar.gz --yes
+            rk backup restore stick/newest.tar.gz --yes --sha256 "$(sha256sum <stick/newest.tar.gz | cut -c -64)""#
+        );
+        with_stick("ext4", &script);
+    }
+}
