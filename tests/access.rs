@@ -820,3 +820,137 @@ fn the_group_of_a_home_opens_no_key_to_its_owner() {
     let why = copy_of(&said, JANE)["why"].to_string();
     assert!(why.contains("permission denied"), "{why}");
 }
+
+/// The rows of `kubeconfig list` as on the running node, on one core, in a network whose only server, at port 7443, never answers.
+fn listed_while_running(node: &Node) -> Vec<Value> {
+    let script = r#"mkdir -p run/systemd/system proc
+        mount -t proc proc proc
+        for file in "$1" $(ldd "$1" | grep -o '/[^ ]*'); do
+            install -D /dev/null ".$file"
+            mount --bind -o ro "$file" ".$file"
+        done
+        ip link set lo up
+        exec python3 -c "$2" "$1" kubeconfig list --output json"#;
+    let start = "import os, socket, sys
+server = socket.create_server(('127.0.0.1', 7443))
+server.set_inheritable(True)
+os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
+os.chroot('.')
+os.execve(sys.argv[1], sys.argv[1:], {})";
+    let words = ["--mount", "--net", "sh", "-ec", script, "sh", BINARY, start];
+    let said = harness::other("unshare", &words, &node.root)
+        .exits(0)
+        .json();
+    said["kubeconfigs"].as_array().unwrap().clone()
+}
+
+/// A kubeconfig for a server at port 7443, which the cluster's CA does not vouch for.
+fn for_another_server(user: &str) -> String {
+    format!(
+        "apiVersion: v1\ncurrent-context: c\ncontexts: [{{name: c, context: {{cluster: k, user: u}}}}]\nclusters: [{{name: k, cluster: {{server: 'https://127.0.0.1:7443', certificate-authority: /etc/kubernetes/pki/etcd/ca.crt}}}}]\nusers: [{{name: u, user: {{{user}}}}}]\n"
+    )
+}
+
+#[test]
+fn a_token_file_is_not_sent_to_a_server_outside_of_the_cluster() {
+    let node = with_copies("p256");
+    node.write("/etc/secret", "abc");
+    node.write(ROOT, for_another_server("tokenFile: /etc/secret"));
+    let rows = listed_while_running(&node);
+    let row = rows.iter().find(|row| row["path"] == ROOT).unwrap();
+    let why = "not asked: it names files of this host for a server outside of this cluster";
+    assert_eq!(row["accepted"]["why"], why, "{row:#}");
+}
+
+#[test]
+fn not_all_of_many_silent_servers_are_waited_for() {
+    let node = with_copies("p256");
+    for number in 0..32 {
+        node.write(&format!("{ROOT}{number}"), for_another_server("token: abc"));
+    }
+    let rows = listed_while_running(&node);
+    let why = "not asked, because other servers took too long to answer";
+    assert!(
+        rows.iter().any(|row| row["accepted"]["why"] == why),
+        "{rows:#?}"
+    );
+}
+
+#[test]
+fn only_some_of_the_many_files_of_a_user_are_searched() {
+    for (files, padding) in [(300, 0), (5, 900_000)] {
+        let node = with_copies("p256");
+        let text = for_another_server("token: abc") + &"#".repeat(padding);
+        for number in 0..files {
+            node.write(&format!("{JANE}-{number}"), &text);
+        }
+        give_to_jane(&node, "/home/jane");
+        let said = node.json(&["kubeconfig", "list"]);
+        let rows = said["kubeconfigs"].as_array().unwrap().iter();
+        let paths = rows.map(|row| row["path"].as_str().unwrap());
+        let listed = paths.filter(|path| path.starts_with(JANE)).count();
+        assert!((2..files).contains(&listed), "{listed} of {files}");
+    }
+}
+
+/// Gives jane's copy a certificate of the cluster's CA for this subject, as the files `/f.crt` and `/f.key`.
+fn name_files_in_copy(node: &Node, subject: &str) {
+    let pki = "etc/kubernetes/pki/ca";
+    let sign = format!(
+        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout f.key -out f.crt -days 1 -subj {subject} -CA {pki}.crt -CAkey {pki}.key"
+    );
+    let words: Vec<&str> = sign.split(' ').collect();
+    harness::other("openssl", &words, &node.root).exits(0);
+    give_to_jane(node, "/f.crt");
+    let line = |line: &str| match line.split_once("-data: ") {
+        Some((head, _)) if head.ends_with("client-certificate") => format!("{head}: /f.crt\n"),
+        Some((head, _)) if head.ends_with("client-key") => format!("{head}: /f.key\n"),
+        _ => format!("{line}\n"),
+    };
+    let copy = String::from_utf8(node.read(JANE)).unwrap();
+    node.write(JANE, copy.lines().map(line).collect::<String>());
+}
+
+/// Asserts that `refresh` does not change jane's copy, and says why.
+#[track_caller]
+fn assert_not_refreshed(node: &Node, why: &str) {
+    let before = node.read(JANE);
+    let said = node.json(&["kubeconfig", "refresh", "--for", "jane", "--yes"]);
+    let copy = copy_of(&said, JANE);
+    assert!(copy["why"].as_str().unwrap().contains(why), "{said:#}");
+    assert_eq!(node.read(JANE), before);
+}
+
+#[test]
+fn a_copy_that_names_a_key_of_roots_is_not_refreshed() {
+    let node = with_copies("p256");
+    node.run(&["run", "--yes"]).exits(0);
+    name_files_in_copy(&node, "/O=kubeadm:cluster-admins/CN=kubernetes-admin");
+    assert_not_refreshed(&node, "/f.key permission denied");
+}
+
+#[test]
+fn a_copy_with_the_administrators_name_and_another_group_is_not_refreshed() {
+    let node = with_copies("p256");
+    node.run(&["run", "--yes"]).exits(0);
+    name_files_in_copy(&node, "/O=viewers/CN=kubernetes-admin");
+    give_to_jane(&node, "/f.key");
+    assert_not_refreshed(&node, "O=viewers");
+}
+
+/// The user could swap the directory for a link after it was checked.
+#[test]
+fn a_copy_is_not_refreshed_where_its_user_cannot_write() {
+    let node = with_copies("p256");
+    node.run(&["run", "--yes"]).exits(0);
+    give_to_jane(&node, "/home/jane");
+    let directory = node.path("/home/jane/.kube");
+    std::os::unix::fs::chown(&directory, Some(0), Some(0)).unwrap();
+    fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).unwrap();
+    let before = node.read(JANE);
+    let ran = node.run(&["kubeconfig", "refresh", "--for", "jane", "--yes"]);
+    assert_ne!(ran.code, 0, "{}", ran.stdout);
+    ran.prints("cannot write");
+    assert_eq!(node.read(JANE), before);
+    assert_eq!(fs::read_dir(directory).unwrap().count(), 1);
+}

@@ -43,6 +43,8 @@ mod kubespray;
 mod manifests;
 #[path = "live/meter.rs"]
 mod meter;
+#[path = "live/metrics.rs"]
+mod metrics;
 #[path = "live/named_files.rs"]
 mod named_files;
 #[path = "live/obstacles.rs"]

@@ -561,3 +561,19 @@ fn rotate_without_a_phase_and_inspect_show_the_state_of_the_rotation() {
     let is_told = |said: &serde_json::Value| said.as_str().unwrap().starts_with(text);
     assert!(texts.any(is_told), "{findings:#}");
 }
+
+/// Unlike a directory of his in `/tmp`, a user's home may get other files.
+#[test]
+fn new_ca_keys_are_not_written_into_the_home_of_a_user() {
+    let node = Node::real("p256", "fresh");
+    let home = node.root.with_file_name("jane");
+    fs::create_dir(&home).unwrap();
+    std::os::unix::fs::chown(&home, Some(1000), Some(1000)).unwrap();
+    for out in [&home, &home.join("new")] {
+        let out = out.to_str().unwrap();
+        node.run(&["ca", "rotate", "begin", "--out", out, "--yes"])
+            .exits(5)
+            .says("can be changed by user 1000");
+    }
+    assert_eq!(fs::read_dir(home).unwrap().count(), 0);
+}

@@ -27,6 +27,8 @@ pub const FORMAT: u16 = 1;
 pub enum JournalError {
     #[error("line {line} has format {format}")]
     Format { line: usize, format: u16 },
+    #[error("line {line} is damaged")]
+    NoJson { line: usize },
     /// A line was removed, added or changed.
     #[error("line {line} does not follow the line before")]
     Order { line: usize },

@@ -50,7 +50,7 @@ pub struct Run {
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// The journal is damaged before its last line.
-    #[error("the journal of run {run} {why}")]
+    #[error("in the journal of run {run}, {why}")]
     Damaged { run: String, why: JournalError },
     /// The journal is empty: the process died before it changed any file.
     #[error("run {run} ended before it changed anything")]
@@ -96,11 +96,17 @@ impl Run {
 
     /// Opens an existing run. `now` is the time that new records start from.
     pub fn open(dir: RunDir, name: &str, now: Utc, watch: Stopwatch) -> Result<Self, RunError> {
-        let (journal, lines) = JournalFile::open(&dir)?;
-        let records = journal::read(&lines).map_err(|why| RunError::Damaged {
+        let damaged = |why| RunError::Damaged {
             run: name.to_owned(),
             why,
-        })?;
+        };
+        let (journal, lines) = match JournalFile::open(&dir) {
+            Err(JournalFileError::Damaged { line, .. }) => {
+                return Err(damaged(JournalError::NoJson { line }));
+            },
+            opened => opened?,
+        };
+        let records = journal::read(&lines).map_err(damaged)?;
         let unbegun = || RunError::Unbegun {
             run: name.to_owned(),
         };

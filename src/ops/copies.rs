@@ -238,9 +238,10 @@ fn write_proved(
     })?;
     let (length, stored, plain) = written.ok_or(CopyError::Differs)?;
     let file = directory.open(name)?.ok_or(CopyError::Differs)?;
-    if !is_as_written(file, length, stored, plain)? {
+    let proved = is_as_written(file, length, stored, plain);
+    if !matches!(proved, Ok(true)) {
         directory.remove_file(name)?;
-        return Err(CopyError::Differs);
+        return Err(proved.err().unwrap_or(CopyError::Differs));
     }
     Ok((length, stored))
 }
@@ -276,5 +277,33 @@ mod tests {
         let stored = Digest::of(b"copy");
         assert!(is_as_written(&b"copy"[..], 4, stored, None).unwrap());
         assert!(!is_as_written(io::repeat(b'x'), 4, stored, None).unwrap());
+    }
+
+    #[test]
+    fn a_copy_that_the_disk_damaged_does_not_count() {
+        let public = age::x25519::Identity::generate().to_public();
+        let readers = Readers::from_text(&public.to_string()).unwrap();
+        for readers in [None, Some(&readers)] {
+            for is_damaged in [false, true] {
+                let stick = tempfile::TempDir::new().unwrap();
+                let directory = RunDir::on_host(stick.path()).unwrap();
+                let written = write(&directory, readers, "copy", &mut |file| {
+                    file.write_all(&vec![7; 200_000])?;
+                    let path = stick
+                        .path()
+                        .read_dir()
+                        .unwrap()
+                        .next()
+                        .unwrap()
+                        .unwrap()
+                        .path();
+                    let mut bytes = std::fs::read(&path).unwrap();
+                    bytes[10_000] ^= u8::from(is_damaged);
+                    std::fs::write(path, bytes).unwrap();
+                    Ok(())
+                });
+                assert_eq!(written.is_err(), is_damaged);
+            }
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::harness::{Node, run};
+use crate::harness::{Node, other, run};
 use crate::means::{bounded, openssl};
 
 /// Sets the title, clears the screen.
@@ -166,4 +166,40 @@ fn errors_about_arguments_print_no_escape_sequences() {
         let ran = node.run(words);
         harmless(&format!("{words:?}"), &ran.stderr);
     }
+}
+
+#[test]
+fn backups_are_made_and_verified_without_escape_sequences() {
+    let node = Node::real("p256", "fresh");
+    // Only the names of files that are left out are printed.
+    node.write(&format!("/etc/kubernetes/odd{EVIL}\n"), "x");
+    let made = node.run(&["backup", "create"]).exits(0).prints("pwned");
+    harmless("backup create", &made.stdout);
+    let aside = node.root.parent().unwrap();
+    let edit = r#"tar -xzf root/var/lib/rescue-kit/backups/*.tar.gz
+        sed -i 's/"cp1"/"\\u001b]0;pwned\\u0007"/' manifest.json
+        tar --format=ustar -czf edited.tgz manifest.json $(find files -type f | sort)"#;
+    other("sh", &["-ec", edit], aside).exits(0);
+    let edited = aside.join("edited.tgz");
+    let ran = node.run(&["backup", "verify", edited.to_str().unwrap()]);
+    harmless("backup verify", &ran.exits(0).prints("pwned").stdout);
+}
+
+#[test]
+fn an_audit_is_verified_without_escape_sequences() {
+    let node = Node::real("p256", "expired");
+    node.run(&["run", "--yes", "--operator", EVIL]).exits(0);
+    let ran = node.run(&["audit", "verify", node.tarball().to_str().unwrap()]);
+    harmless("audit verify", &ran.exits(0).prints("pwned").stdout);
+}
+
+#[test]
+fn a_profile_is_validated_without_escape_sequences() {
+    let dir = tempfile::TempDir::new().unwrap();
+    let file = dir.path().join("x.toml");
+    let text = run(&["profile", "show", "kubeadm"], &[]).exits(0).stdout;
+    fs::write(&file, text.replacen("\"kubeadm\"", "\"\\u001b[2J\"", 1)).unwrap();
+    let ran = run(&["profile", "validate", file.to_str().unwrap()], &[]);
+    harmless("profile validate", &ran.stdout);
+    harmless("profile validate", &ran.says("is no plain name").stderr);
 }

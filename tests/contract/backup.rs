@@ -703,3 +703,17 @@ fn a_backup_is_restored_behind_a_linked_directory() {
         assert_eq!(files(), old, "{case}: {before}; {after}");
     }
 }
+
+#[test]
+fn a_staged_restore_is_resumed_without_its_backup() {
+    let node = Node::real("p256", "expired");
+    let before = files(&node);
+    let path = made(&node);
+    node.remove("/etc/kubernetes/admin.conf");
+    let words = ["backup", "restore", path.to_str().unwrap(), "--yes"];
+    node.run_with(&words, &[("RESCUE_KIT_FAIL", "intent:c01:forward=abort")])
+        .exits(134);
+    fs::remove_file(path).unwrap();
+    node.run(&["resume", "--yes"]).exits(0);
+    assert_same(&before, &files(&node));
+}

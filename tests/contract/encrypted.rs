@@ -225,3 +225,26 @@ fn the_data_of_a_dead_etcd_leaves_the_node_only_encrypted() {
         );
     }
 }
+
+#[test]
+fn large_data_of_etcd_is_copied_for_root_alone_and_never_put_back() {
+    let (node, _) = node();
+    let data = "/var/lib/etcd/member/db";
+    let log = "/var/lib/etcd/member/0.wal";
+    fs::create_dir_all(node.path("/var/lib/etcd/member")).unwrap();
+    // More than a file in a backup may have.
+    let size = 65 << 20;
+    node.write(data, vec![7; size]);
+    node.write(log, "old");
+    node.run(&["run", "--yes", "--backup-etcd"]).exits(0);
+    let mut copies = fs::read_dir(node.path("/var/lib/rescue-kit/etcd")).unwrap();
+    let copy = copies.next().unwrap().unwrap().metadata().unwrap();
+    assert!(copy.len() > size as u64, "{copy:?}");
+    assert_eq!(copy.permissions().mode() & 0o7777, 0o600);
+    node.write(log, "new");
+    let backup = node.newest_run().join("backup.tar.gz");
+    node.run(&["rollback", "--yes"]).exits(0);
+    node.run(&["backup", "restore", backup.to_str().unwrap(), "--yes"])
+        .exits(0);
+    assert_eq!(node.read(log), b"new");
+}

@@ -373,3 +373,40 @@ fn a_recreated_key_belongs_to_the_user_of_its_component() {
         );
     }
 }
+
+#[test]
+fn acls_and_other_attributes_outlast_a_run_and_its_rollback() {
+    let node = Node::real("p256", "expired");
+    let key = "/etc/kubernetes/pki/apiserver.key";
+    // Version 2: owner rw, user 100 r, group none, mask r, others none (`acl(5)`).
+    let entries = [
+        [1, 0, 6, 0, 255, 255, 255, 255],
+        [2, 0, 4, 0, 100, 0, 0, 0],
+        [4, 0, 0, 0, 255, 255, 255, 255],
+        [16, 0, 4, 0, 255, 255, 255, 255],
+        [32, 0, 0, 0, 255, 255, 255, 255],
+    ];
+    let acl = [&[2, 0, 0, 0], entries.as_flattened()].concat();
+    let attributes = [
+        ("system.posix_acl_access", &acl[..]),
+        ("user.note", b"kept"),
+    ];
+    for (name, value) in attributes {
+        let flags = rustix::fs::XattrFlags::empty();
+        rustix::fs::setxattr(node.path(key), name, value, flags).unwrap();
+    }
+    for command in ["run", "rollback"] {
+        let before = node.read(key);
+        node.run(&[command, "--yes"]).exits(0);
+        assert_ne!(node.read(key), before);
+        for (name, value) in attributes {
+            let mut seen = [0; 100];
+            let size = rustix::fs::getxattr(node.path(key), name, &mut seen[..]);
+            assert_eq!(
+                size.map(|size| &seen[..size]),
+                Ok(value),
+                "{name} after {command}"
+            );
+        }
+    }
+}

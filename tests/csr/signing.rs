@@ -834,3 +834,27 @@ fn check_shows_what_would_be_signed() {
         .prints("7 would be signed; nothing was written (--check)");
     assert_eq!(answers(&trip), Vec::<String>::new());
 }
+
+#[test]
+fn subject_usages_and_names_are_shown_before_the_question() {
+    let trip = Trip::generated("p256");
+    let (cert, key, stick) = (trip.desk("ca.crt"), trip.desk("ca.key"), trip.stick());
+    let sign = [BINARY, "csr", "sign", stick.to_str().unwrap()];
+    let flags = [
+        "--only",
+        "apiserver",
+        "--profile",
+        "kubeadm",
+        "--ca-cert",
+        &cert,
+        "--ca-key",
+        &key,
+    ];
+    let mut terminal = Terminal::start(CONSOLE, &[&sign[..], &flags].concat(), &[]);
+    terminal.wait_for("Sign these requests?");
+    let shown = terminal.everything();
+    for part in ["CN=kube-apiserver", "serverAuth", "kubernetes.default.svc"] {
+        assert!(shown.contains(part), "`{part}` is not in:\n{shown}");
+    }
+    assert_eq!(answers(&trip), Vec::<String>::new());
+}

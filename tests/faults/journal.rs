@@ -95,7 +95,7 @@ fn a_damaged_line_is_refused_with_its_number() {
         let mut lines: Vec<&str> = text.lines().collect();
         lines[line - 1] = "{\"seq\":";
         fs::write(journal(&first), lines.join("\n") + "\n").unwrap();
-        is_refused(&first, &format!("line {line} of the journal"));
+        is_refused(&first, &format!("line {line} is damaged"));
     }
 }
 
@@ -235,6 +235,19 @@ fn a_damaged_journal_of_a_finished_run_blocks_nothing() {
     first.run(&["rollback", "--yes"]).exits(0);
 }
 
+#[test]
+fn an_old_journal_that_is_no_longer_json_blocks_nothing() {
+    let first = Node::real("p256", "expired");
+    let renew = |id| first.run(&["run", "--yes", "--only", id]).exits(0);
+    renew("admin.conf");
+    let old = journal(&first);
+    renew("apiserver");
+    let mut text = fs::read(&old).unwrap();
+    text[0] ^= 1;
+    fs::write(&old, text).unwrap();
+    renew("scheduler.conf");
+}
+
 /// Leaves the newest run as if the process had died while it issued certificates.
 fn die_while_preparing(node: &Node, words: &[&str]) {
     faulty(node, words, "outcome:stage:forward=abort").exits(ABORTED);
@@ -328,4 +341,17 @@ fn prune_deletes_the_keys_of_a_damaged_run_once_it_is_abandoned() {
     node.run(&["runs", "abandon", name, "--yes"]).exits(0);
     prune();
     assert!(!run.join("undo").exists() && !run.join("backup.tar.gz").exists());
+}
+
+#[test]
+fn a_named_run_whose_journal_lost_all_steps_is_not_called_rolled_back() {
+    let first = dead();
+    let text = fs::read_to_string(journal(&first)).unwrap();
+    fs::write(journal(&first), text.split_inclusive('\n').next().unwrap()).unwrap();
+    let half = first.snapshot();
+    first
+        .run(&["rollback", &the_run(&first), "--yes"])
+        .exits(5)
+        .says("the end of the journal");
+    assert_same(&half, &first.snapshot());
 }

@@ -351,3 +351,25 @@ fn tokens_of_both_keys_are_believed_until_the_former_is_dropped() {
     assert!(!is_believed(&former) && is_believed(&new));
     assert_nothing_to_do(&lab, "cp1");
 }
+
+#[test]
+fn a_second_ca_is_taken_out_of_the_kubeconfig_of_a_running_scheduler() {
+    let lab = ControlPlane::one();
+    let conf = "/etc/kubernetes/scheduler.conf";
+    let own = lab.shell("cp1", &format!("cat {conf}"));
+    let both = format!("$(cat {PKI}/ca.crt {PKI}/etcd/ca.crt | base64 -w0)");
+    lab.shell(
+        "cp1",
+        &format!(r#"sed -i "s,authority-data: .*,authority-data: {both}," {conf}"#),
+    );
+    let scheduler = || lab.containers("cp1").remove("kube-scheduler");
+    let before = scheduler();
+    turn(&lab, "cp1", "drop").ok();
+    assert_eq!(lab.shell("cp1", &format!("cat {conf}")), own);
+    assert_ne!(
+        scheduler(),
+        before,
+        "it reads its kubeconfig only when it starts"
+    );
+    lab.assert_recovered("cp1");
+}
