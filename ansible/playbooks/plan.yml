@@ -4,6 +4,9 @@
 #   ansible-playbook -i hosts.ini rescue_kit.node.plan
 #   ssh-keygen -Y sign -n rescue-kit -f KEY plans/*.json
 #   ansible-playbook -i hosts.ini rescue_kit.node.rescue -e rescue_kit_plans=plans -e rescue_kit_signers=signers
+- name: Forget cached facts
+  ansible.builtin.import_playbook: forget_facts.yml
+
 - name: Plan
   hosts: control_planes:!given_up
   gather_facts: false

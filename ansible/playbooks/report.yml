@@ -3,6 +3,9 @@
 #
 #   ansible-playbook -i hosts.ini rescue_kit.node.report
 #   ./rescue-kit inspect --from results
+- name: Forget cached facts
+  ansible.builtin.import_playbook: forget_facts.yml
+
 - name: Report
   hosts: control_planes:workers:!given_up
   gather_facts: false
@@ -15,15 +18,6 @@
     - name: Name the nodes that are left out
       ansible.builtin.import_tasks: tasks/given_up.yml
 
-    - name: Inspect
-      rescue_kit.node.rescue_kit:
-        command: inspect
-        binary: "{{ rescue_kit_binary | default('rescue-kit') }}"
-        path: "{{ rescue_kit_path | default('/usr/local/sbin/rescue-kit') }}"
-      register: rescue_kit_seen
-      # The report says why. Otherwise an earlier result would stay.
-      failed_when: false
-
     - name: Make a directory for the results
       ansible.builtin.file:
         path: "{{ rescue_kit_results }}"
@@ -32,6 +26,24 @@
       delegate_to: localhost
       become: false
       run_once: true
+
+    # A host that times out gets no further task.
+    - name: Replace the earlier result
+      ansible.builtin.copy:
+        content: did not answer
+        dest: "{{ rescue_kit_results }}/{{ inventory_hostname }}.json"
+        mode: "0600"
+      delegate_to: localhost
+      become: false
+
+    - name: Inspect
+      rescue_kit.node.rescue_kit:
+        command: inspect
+        binary: "{{ rescue_kit_binary | default('rescue-kit') }}"
+        path: "{{ rescue_kit_path | default('/usr/local/sbin/rescue-kit') }}"
+      register: rescue_kit_seen
+      # The report says why.
+      failed_when: false
 
     - name: Keep the result
       ansible.builtin.copy:

@@ -5,6 +5,9 @@
 #   ansible-playbook -i hosts.ini rescue_kit.node.rescue
 #
 # The manual describes the inventory and the variables in its section "Many nodes".
+- name: Forget cached facts
+  ansible.builtin.import_playbook: forget_facts.yml
+
 - name: Look at all control planes
   hosts: control_planes:!given_up
   gather_facts: false

@@ -5,6 +5,9 @@
 #   ansible-playbook -i hosts.ini rescue_kit.node.rotate -e rescue_kit_rotate=ca -e rescue_kit_phase=begin
 #
 # From `begin` to `drop`, the new keys are on the first control plane. The controller keeps them in memory only.
+- name: Forget cached facts
+  ansible.builtin.import_playbook: forget_facts.yml
+
 - name: Require that every node has finished the phase before
   hosts: control_planes{{ ':workers' if rescue_kit_rotate | default('ca') == 'ca' }}:!given_up
   gather_facts: false

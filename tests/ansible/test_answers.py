@@ -32,6 +32,12 @@ class AnswersOfNodes(unittest.TestCase):
         with self.assertRaisesRegex(AnsibleActionFail, "negative size"):
             rescue_kit.unpacked(base64.b64encode(archive))
 
+    def test_countless_global_headers_are_refused(self):
+        headers = tarfile.TarInfo.create_pax_global_header({str(number): "" for number in range(100)})
+        archive = gzip.compress(headers + tarfile.TarInfo("stdout").tobuf() + bytes(1024))
+        with self.assertRaisesRegex(AnsibleActionFail, "too many files or headers"):
+            rescue_kit.unpacked(base64.b64encode(archive))
+
     def test_links_are_left_out(self):
         self.assertEqual(rescue_kit.unpacked(answer("ln -s /etc/shadow stdout")), {})
 

@@ -19,7 +19,7 @@ rescue_kit_plan: "{{ [lookup('ansible.builtin.env', 'PWD'), rescue_kit_plans | d
 # For the playbook `rotate`: where the new keys are until the rotation ends, and what of them is public.
 rescue_kit_before: {sign: trust, drop: sign}
 rescue_kit_new: /var/lib/rescue-kit/rotation/{{ rescue_kit_rotate }}
-rescue_kit_public: "{{ rescue_kit_keys.files | default({}) | dict2items | rejectattr('key', 'search', '[.]key$') | items2dict }}"
+rescue_kit_public: "{{ rescue_kit_keys.files | default({}) | dict2items | selectattr('key', 'search', '[.](crt|pub)$') | items2dict }}"
 # The certificates of this node that another CA signed than the one with which the control planes sign.
 rescue_kit_of_former_ca: >-
   {%- set control_plane = hostvars[rescue_kit_first].rescue_kit_state.result.authorities | selectattr('id', 'eq', 'ca') | first -%}

@@ -50,6 +50,9 @@ MOST_ANSWER = 1 << 22
 MOST_REQUESTS = 1 << 18
 # The bytes of audits that one task takes from a node; the next task takes more. Each counts at least as a usual one.
 MOST_AUDITS, USUAL_AUDIT = 1 << 24, 1 << 16
+# The time that Ansible needs to show a difference grows with the cube of its size.
+MOST_DIFF = 1 << 15
+MOST_FILES, MOST_HEADERS = 10_000, 20
 
 ON_NODE = pathlib.Path(__file__).with_name("on_node.sh")
 # The shell ends with this status if the node has another program. rescue-kit does not have this exit code.
@@ -77,6 +80,8 @@ class ActionModule(ActionBase):
         result = super().run(tmp, task_vars)
         self.options = self.validate_argument_spec(ARGUMENTS)[1]
         self.host = task_vars["inventory_hostname"]
+        if "/" in self.host:
+            raise AnsibleActionFail("the name of the host has a slash; a fact may have overridden it: use `meta: clear_facts`")
         command, flags = self.options["command"], self.options["flags"]
         # A condition of the task would put the requests of all nodes together once more, which takes seconds for hundreds.
         if self.options["stdin"] == {}:
@@ -122,7 +127,7 @@ class ActionModule(ActionBase):
         """Runs a command of rescue-kit. Returns what the task returns."""
         is_change = command.startswith(CHANGES)
         words = [self.options["path"], *shlex.split(command), *as_words(flags), "--yes", "--no-input", "--output=json"]
-        if self._task.check_mode and (is_change or command.startswith("csr generate")):
+        if self._task.check_mode and (is_change or command.startswith("csr ")):
             words.append("--check")
         files, stdin = self.options["files"], self.options["stdin"]
         # The names may come from another node, and a shell deletes the files afterwards.
@@ -232,7 +237,10 @@ def unpacked(text):
         raise AnsibleActionFail(f"the node's answer is larger than {MOST_BYTES >> 20} MiB")
     with tarfile.open(fileobj=io.BytesIO(content), mode="r:") as tar:
         files = {}
-        for entry in tar:
+        for count, entry in enumerate(tar):
+            # Python copies global headers into each entry.
+            if count > MOST_FILES or len(entry.pax_headers) > MOST_HEADERS:
+                raise AnsibleActionFail("the node's answer has too many files or headers; look at the node")
             # Some releases of Python would read such an entry again and again (CVE-2025-8194).
             if entry.size < 0:
                 raise AnsibleActionFail("the node's answer has a file of negative size")
@@ -281,7 +289,7 @@ def ended(command, status, left):
 
 def differences(diff):
     """The certificates before and after, as `--diff` shows them."""
-    if not diff or diff["before"] == diff["after"]:
+    if not diff or diff["before"] == diff["after"] or len(json.dumps(diff)) > MOST_DIFF:
         return []
     sides = {side: {cert["id"]: cert for cert in diff[side]} for side in ("before", "after")}
     return [{**sides, "before_header": "certificates", "after_header": "certificates"}]

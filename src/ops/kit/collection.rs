@@ -24,10 +24,11 @@ macro_rules! files {
     };
 }
 
-const FILES: [(&str, &str); 13] = files![
+const FILES: [(&str, &str); 14] = files![
     "CHANGELOG.md",
     "README.md",
     "meta/runtime.yml",
+    "playbooks/forget_facts.yml",
     "playbooks/plan.yml",
     "playbooks/report.yml",
     "playbooks/rescue.yml",

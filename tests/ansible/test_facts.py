@@ -1,0 +1,40 @@
+"""A node chooses its facts, which Ansible may have cached."""
+
+import os
+import pathlib
+import shutil
+import subprocess
+import tempfile
+import unittest
+
+COLLECTION = pathlib.Path(__file__).parents[2] / "ansible"
+REMEMBER = "[{hosts: all, gather_facts: false, tasks: [{set_fact: {rescue_kit_binary: /chosen, cacheable: true}}]}]"
+
+
+class CachedFacts(unittest.TestCase):
+    def test_a_node_does_not_choose_the_file_that_it_gets(self):
+        with tempfile.TemporaryDirectory() as home:
+            shutil.copytree(COLLECTION, f"{home}/ansible_collections/rescue_kit/node")
+            pathlib.Path(home, "remember.yml").write_text(REMEMBER)
+            hosts = "[control_planes]\ncp1 ansible_connection=local rescue_kit_binary=/named\n[workers]\n[given_up]\n"
+            pathlib.Path(home, "hosts.ini").write_text(hosts)
+            settings = {
+                "ANSIBLE_CACHE_PLUGIN": "jsonfile",
+                "ANSIBLE_CACHE_PLUGIN_CONNECTION": f"{home}/facts",
+                "ANSIBLE_COLLECTIONS_PATH": home,
+                "HOME": home,
+                "LC_ALL": "C.UTF-8",
+                "PATH": os.environ["PATH"],
+                "PWD": home,
+                "RESCUE_KIT_OPERATOR": "A. Operator",
+                "RESCUE_KIT_TICKET": "CHG-1",
+            }
+
+            def play(book):
+                words = ["ansible-playbook", "-v", "-i", "hosts.ini", "-e", "rescue_kit_rotate=ca rescue_kit_phase=begin", book]
+                return subprocess.run(words, cwd=home, env=settings, input="", capture_output=True, text=True, check=False).stdout
+
+            for book in ("plan", "report", "rescue", "rotate"):
+                with self.subTest(book):
+                    self.assertIn("/chosen", play("remember.yml"))
+                    self.assertIn("cannot read /named", play(f"rescue_kit.node.{book}"))
