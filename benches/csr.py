@@ -101,7 +101,7 @@ def sign(binary: Path, stick: Path, number: int) -> tuple[dict[str, int], resour
     folders = stick / f"copy{number}"
     subprocess.run(["cp", "-a", stick / "folders", folders], check=True)
     subprocess.run(["sync", "-f", stick], check=True)
-    words = [binary, "csr", "sign", folders, "--ca-cert", stick / "ca.crt", "--ca-key", stick / "ca.key", "--profile", "kubeadm", "--output", "json"]
+    words = [binary, "csr", "sign", folders, "--ca-cert", stick / "ca.crt", "--ca-key", stick / "ca.key", "--profile", "kubeadm", "--many", "--output", "json"]
     with open(stick / "said.json", "w+b") as said:
         child = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=said)
         _, status, usage = os.wait4(child.pid, 0)

@@ -55,7 +55,9 @@ fn verify_txt_shows_added_files_and_links() {
     assert_eq!(others(), signers);
     fs::write(audit.dir.join("a letter.txt"), "x").unwrap();
     std::os::unix::fs::symlink("signer.pub", audit.dir.join("a link")).unwrap();
-    assert_eq!(others()[3..5], ["a letter.txt", "a link"]);
+    assert_eq!(others()[4..6], ["a letter.txt", "a link"]);
+    // Also a link with a listed name is noticed.
+    assert_eq!(others()[0], "NOT A FILE");
     fs::write(audit.dir.join("report.html\nreport.html"), "x").unwrap();
     assert!(others().contains(&"report.html?report.html".to_owned()));
 }
@@ -442,7 +444,7 @@ for member in tarfile.open("audit.tar.gz"):
     header[148:156] = b" " * 8
     header[148:156] = b"%07o\0" % sum(header)
     header[at:at + len(new)] = new
-open("other.tar.gz", "wb").write(gzip.compress(data))
+open("other.tar.gz", "wb").write(gzip.compress(data, mtime=0))
 "#;
     let file = node.newest_run().join("other.tar.gz");
     for (field, at, new, exit) in [

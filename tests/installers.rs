@@ -310,3 +310,89 @@ fn etcds_ca_signs_the_certificate_for_its_peers() {
         .exits(0)
         .prints("1 signed");
 }
+
+#[test]
+fn a_link_of_etcds_account_changes_no_other_certificate_and_blocks_no_backup() {
+    let node = Node::real("kubespray", "fresh");
+    as_etcd(
+        &node,
+        r"ln -sf /etc/kubernetes/ssl/apiserver.crt admin-cp2.pem; ln -s $(printf '\376') odd",
+    );
+    let before = node.snapshot();
+    node.run(&["run", "--yes", "--skip", "etcd-healthcheck-client"])
+        .prints("nothing to do");
+    assert_eq!(node.snapshot(), before);
+    node.run(&["backup", "create"])
+        .exits(0)
+        .prints("odd: is a link to a name that");
+}
+
+/// He could move it away in that moment, and root's links are followed anywhere.
+#[test]
+fn a_restored_link_of_etcds_account_is_never_roots() {
+    let node = Node::real("kubespray", "fresh");
+    as_etcd(&node, "ln -s /etc up");
+    let made = node.json(&["backup", "create"]);
+    as_etcd(&node, "rm up");
+    let (root, backup) = (text(&node.root), made["backup"]["path"].as_str().unwrap());
+    let skip_chown = ["-f", "-o", "/dev/null", "-e", "inject=fchownat:retval=0"];
+    let restore = [
+        crate::harness::BINARY,
+        "--root",
+        &root,
+        "backup",
+        "restore",
+        backup,
+        "--yes",
+    ];
+    other("strace", &[&skip_chown[..], &restore].concat(), &node.root).exits(0);
+    assert_eq!(
+        other("stat", &["-c", "%u", "up"], &node.path(ETCD)).stdout,
+        "998\n"
+    );
+}
+
+#[test]
+fn etcds_account_chooses_neither_its_ca_nor_its_names() {
+    let prepared = |script: &str| {
+        let node = Node::real("p256", "fresh");
+        other(
+            "sh",
+            &["-ec", script],
+            &node.path("/etc/kubernetes/pki/etcd"),
+        )
+        .exits(0);
+        node
+    };
+    let node = prepared(
+        "cat ../ca.crt >ca.crt; rm ca.key; cat ../apiserver.crt >server.crt; chown -R 998 .",
+    );
+    crate::means::refused(&node, &["run", "--yes"], 5, "has no private key");
+    let node = prepared("cat ../apiserver.crt >server.crt; chown 998 server.*");
+    node.run(&["run", "--yes"]).exits(0);
+    let cert = crate::means::x509(
+        &node.path("/etc/kubernetes/pki/etcd/server.crt"),
+        &["-text"],
+    );
+    assert!(!cert.contains("DNS:kubernetes"), "{cert}");
+}
+
+#[test]
+fn a_restored_directory_has_its_owner_and_mode() {
+    let node = Node::real("kubespray", "fresh");
+    let owners = || other("stat", &["-c", "%u:%g:%a", ".", ".."], &node.path(ETCD)).stdout;
+    let before = owners();
+    let made = node.json(&["backup", "create"]);
+    fs::remove_dir_all(node.path("/etc/ssl/etcd")).unwrap();
+    let backup = made["backup"]["path"].as_str().unwrap();
+    node.run(&[
+        "backup",
+        "restore",
+        backup,
+        "--profile",
+        "kubespray",
+        "--yes",
+    ])
+    .exits(0);
+    assert_eq!(owners(), before);
+}

@@ -565,7 +565,8 @@ fn the_directory_of_a_virtual_cluster_is_renewed_like_its_secret() {
     let ca = node.path("client-ca.crt").display().to_string();
     let admin = node.path("admin.conf").display().to_string();
     cases::judge(&["kubeconfig", &admin, "-ca", &ca]).exits(0);
-    node.run(&["backup", "restore", &copy, "--yes"]).exits(0);
+    node.run(&["backup", "restore", "--plain-copy", &copy, "--yes"])
+        .exits(0);
     let restored = manifests(&node);
     // The directory of etcd's files has another time.
     assert!(

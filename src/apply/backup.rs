@@ -45,6 +45,9 @@ pub struct Manifest {
     /// Permission bits of the files' directories; older backups lack them.
     #[serde(default)]
     pub directories: BTreeMap<String, u32>,
+    /// User and group of the directories that are not root's.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub owners: BTreeMap<String, (u32, u32)>,
     /// The files that are not included, with the reason for each.
     pub left_out: BTreeMap<String, String>,
 }
@@ -108,6 +111,7 @@ impl Backup {
             at: inventory.at,
             entries: collector.entries,
             directories: collector.directories,
+            owners: collector.owners,
             left_out: collector.left_out,
         };
         Ok(Self {
@@ -124,7 +128,10 @@ impl Backup {
 
     /// Packs the archive; the same content gives the same bytes.
     pub fn pack(&self) -> Result<Zeroizing<Vec<u8>>, BackupError> {
-        let manifest = serde_json::to_vec_pretty(&self.manifest).unwrap_or_default();
+        let manifest =
+            serde_json::to_vec_pretty(&self.manifest).map_err(|error| ArchiveError::Write {
+                source: error.into(),
+            })?;
         let entry = |name: &str, bytes: Zeroizing<Vec<u8>>| archive::Entry {
             name: name.to_owned(),
             mode: 0o600,
@@ -261,6 +268,7 @@ struct Collector<'a> {
     entries: BTreeMap<Place, Version>,
     files: BTreeMap<String, Zeroizing<Vec<u8>>>,
     directories: BTreeMap<String, u32>,
+    owners: BTreeMap<String, (u32, u32)>,
     left_out: BTreeMap<String, String>,
     real: BTreeSet<PathBuf>,
 }
@@ -273,6 +281,7 @@ impl<'a> Collector<'a> {
             entries: BTreeMap::new(),
             files: BTreeMap::new(),
             directories: BTreeMap::new(),
+            owners: BTreeMap::new(),
             left_out: BTreeMap::new(),
             real: BTreeSet::new(),
         }
@@ -296,6 +305,10 @@ impl<'a> Collector<'a> {
             // The entry is no link, so the file of the same path is already included.
             Observed::Present((version, _))
                 if matches!(place, Place::Entry(_)) && version.link.is_none() => {},
+            Observed::Present((_, Blob::Link(target))) if target.to_str().is_none() => {
+                let why = "is a link to a name that an archive cannot store".to_owned();
+                self.left_out.insert(place.to_string(), why);
+            },
             // A static pod that mounts the directory creates it again.
             Observed::Present((version, _)) if version.directory => {
                 let why = "is an empty directory".to_owned();
@@ -388,9 +401,17 @@ impl<'a> Collector<'a> {
             self.left_out.insert(directory.display().to_string(), why);
             return Ok(());
         };
-        if let Observed::Present(meta) = self.disk.metadata(directory)? {
-            self.directories
-                .insert(directory.display().to_string(), meta.mode);
+        // The mode of a link says nothing.
+        let real = self
+            .disk
+            .real_path(directory)?
+            .unwrap_or_else(|| directory.to_path_buf());
+        if let Observed::Present(meta) = self.disk.metadata(&real)? {
+            let name = real.display().to_string();
+            if (meta.uid, meta.gid) != (0, 0) {
+                self.owners.insert(name.clone(), (meta.uid, meta.gid));
+            }
+            self.directories.insert(name, meta.mode);
         }
         for (name, _) in self.disk.list(directory)? {
             self.add_path(&directory.join(name), depth)?;

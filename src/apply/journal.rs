@@ -753,6 +753,7 @@ mod tests {
                 ..Phases::default()
             },
             directories: BTreeMap::new(),
+            owners: BTreeMap::new(),
             remaining: Vec::new(),
             downtime_seconds: 0,
             policy: plan::Policy::default(),

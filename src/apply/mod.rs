@@ -442,18 +442,29 @@ fn forward(run: &mut Run, context: &ApplyContext, id: StepId) -> Result<(), Appl
     )
 }
 
-/// Creates the file's missing directory, if the journal says that this run creates it.
+/// Creates the file's missing directories, if the journal says that this run creates them.
 fn make_parents(run: &Run, context: &ApplyContext, commit: &Commit) -> Result<(), ApplyError> {
-    let parent = commit
-        .at
-        .path()
-        .parent()
-        .map(|parent| parent.display().to_string());
     let made = journal::begin(run.records()).map_or(&[][..], |begin| &begin.made);
-    if let Some(parent) = parent.filter(|parent| made.contains(parent)) {
-        // Missing directories above this one get the same permission bits.
-        let bits = run.plan.directories.get(&parent).copied().unwrap_or(0o755);
-        context.disk.make_directory(parent.as_ref(), bits)?;
+    // They are sorted, so the outermost comes first.
+    for directory in made.iter().filter(|made| {
+        commit
+            .at
+            .path()
+            .parent()
+            .is_some_and(|parent| parent.starts_with(made))
+    }) {
+        let bits = run
+            .plan
+            .directories
+            .get(directory)
+            .copied()
+            .unwrap_or(0o755);
+        context.disk.make_directory(directory.as_ref(), bits)?;
+        if let Some(owner) = run.plan.owners.get(directory) {
+            context
+                .disk
+                .give_empty_directory(directory.as_ref(), *owner)?;
+        }
     }
     Ok(())
 }

@@ -9,15 +9,14 @@ use crate::cli::{context, examples};
 use crate::node::profile::nearest;
 
 /// Flags by which the operator agrees to a change, or to a plan or backup that somebody could have changed.
-const CONSENT: [&str; 3] = ["allowed-signers", "sha256", "yes"];
+const CONSENT: [&str; 4] = ["allowed-signers", "plain-copy", "sha256", "yes"];
 
 /// Returns the command-line definition with the answers as default values.
 pub(super) fn apply(words: &[OsString]) -> Result<clap::Command, Failure> {
     let Some(path) = path(words) else {
         return Ok(examples::command());
     };
-    config::refuse_changeable(&path)?;
-    let bytes = config::bounded(&path, 1 << 20)?;
+    let bytes = config::instructions(&path)?;
     defaults(&String::from_utf8_lossy(&bytes))
         .map_err(|why| Failure::usage(format!("{} {why}", path.display()), "rescue-kit run --help"))
 }

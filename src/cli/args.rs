@@ -626,8 +626,11 @@ pub enum BackupCommand {
     },
     /// Restore the files of a backup, as a run that can be rolled back
     Restore {
-        /// Backup archive, or a directory with a plain copy of the files
+        /// Backup archive
         archive: PathBuf,
+        /// ARCHIVE is a directory with a plain copy of the files, which never left this machine
+        #[arg(long, conflicts_with_all = ["sha256", "allowed_signers"])]
+        plain_copy: bool,
         /// Private key of age or SSH that decrypts it
         #[arg(long, value_name = "FILE", env = "RESCUE_KIT_IDENTITY")]
         identity: Option<PathBuf>,
@@ -692,10 +695,10 @@ pub struct Sign {
         env = "RESCUE_KIT_NODE"
     )]
     pub node: Vec<String>,
-    /// With `-`: stdin is an object that you built, with the requests of each node under the name that it must have
+    /// Sign all folders, which are those of control planes; with `-`: stdin is an object that you built, with the requests of each node under the name that it must have
     #[arg(long, conflicts_with = "node")]
     pub many: bool,
-    /// Digests that `csr generate` printed; refuses all other folders, because a stick can be changed on its way
+    /// Digests that `csr generate` printed, in the order of --node; refuses all other folders, because a stick can be changed on its way
     #[arg(long, value_name = "DIGEST", value_delimiter = ',', value_parser = digest)]
     pub sha256: Vec<Digest>,
     /// CA certificate; intermediate CAs above it may follow in the same file

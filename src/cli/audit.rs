@@ -186,10 +186,7 @@ fn record_text(run: &Run, body: &Body) -> String {
 
 fn verify(context: &Context, tarball: &Path, signer: Option<&Path>) -> Result<Exit, Failure> {
     let bytes = config::bounded(tarball, 512 << 20)?;
-    let signer = signer.map(|path| {
-        config::refuse_changeable(path)?;
-        config::bounded(path, 1 << 20)
-    });
+    let signer = signer.map(config::instructions);
     let signer = signer.transpose()?;
     let verified = match audit::verify(&bytes, signer.as_deref()) {
         Ok(verified) => verified,

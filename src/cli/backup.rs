@@ -41,11 +41,22 @@ pub(super) fn backup(context: &Context, command: &BackupCommand) -> Result<Exit,
             archive,
             identity,
             despite_expired,
+            plain_copy,
             approval,
             keeping,
         } => {
-            let key = identity.as_deref();
-            restore(context, (archive, key), *despite_expired, approval, keeping)
+            let from = if *plain_copy {
+                Form::PlainCopy
+            } else {
+                Form::Archive(identity.as_deref())
+            };
+            restore(
+                context,
+                (archive, from),
+                *despite_expired,
+                approval,
+                keeping,
+            )
         },
     }
 }
@@ -130,9 +141,17 @@ fn verify(
     Ok(Exit::Done)
 }
 
+/// What the operator restores.
+#[derive(Clone, Copy)]
+enum Form<'a> {
+    /// With the key that decrypts it.
+    Archive(Option<&'a Path>),
+    PlainCopy,
+}
+
 fn restore(
     context: &Context,
-    (archive, identity): (&Path, Option<&Path>),
+    (archive, form): (&Path, Form),
     despite_expired: bool,
     approval: &ApprovalArgs,
     keeping: &Keeping,
@@ -140,23 +159,24 @@ fn restore(
     let target = context.target()?;
     let path = std::path::absolute(archive).unwrap_or_else(|_| archive.to_path_buf());
     let path = path.display().to_string();
-    let bytes = if archive.is_dir() {
-        None
-    } else {
-        Some(restore::read_backup(&path)?)
-    };
-    let backup = if let Some(bytes) = &bytes {
+    let (backup, bytes) = if let Form::Archive(identity) = form {
+        refuse_directory(archive)?;
+        let bytes = restore::read_backup(&path)?;
         let passphrase_file = keeping.copies.passphrase_file.as_deref();
         let plain = secret::decrypted(context, archive, bytes.clone(), identity, passphrase_file)?;
-        Backup::unpack(&plain).map_err(RescueError::Backup)?
+        (
+            Backup::unpack(&plain).map_err(RescueError::Backup)?,
+            Some(bytes),
+        )
     } else {
-        refuse_instead_of_archive(archive, approval)?;
+        config::refuse_foreign_place(archive)?;
         config::refuse_changeable(archive)?;
-        restore::read_copy(&target, Path::new(&path))?
+        (restore::read_copy(&target, Path::new(&path))?, None)
     };
     let _lock = target.lock()?;
     rescue::refuse_unfinished(&target)?;
-    let (inventory, planned) = restore::plan_restore(&target, &backup, &path, approval.sha256)?;
+    let inventory = target.observe(false, Depth::Running)?;
+    restore::refuse_other(&inventory, &backup, &path, approval.sha256)?;
     if let Some(bytes) = &bytes {
         let approval = config::approval(approval, archive)?;
         let file = (Path::new(&path), bytes.as_slice());
@@ -164,12 +184,16 @@ fn restore(
             &target, &inventory, &backup, file, &approval,
         )?);
         if approval.typed.is_none() {
-            refuse_former_key(archive, restore::former_key(&inventory, &backup))?;
+            refuse_former_key(
+                archive,
+                restore::undone_rotation(&target, &inventory, &backup, file.0)?,
+            )?;
         }
     }
     if bytes.is_some() && !context.json() && !context.global.quiet {
         stderr(&format!("the backup was made at {}\n", backup.manifest.at));
     }
+    let planned = restore::plan_restore(&target, &inventory, &backup, &path)?;
     if planned.is_empty() {
         return Ok(execution::nothing(context, &target, &inventory, true));
     }
@@ -187,8 +211,8 @@ fn restore(
 }
 
 /// Refuses to undo a rotation with a backup that somebody could have exchanged for an older one.
-fn refuse_former_key(archive: &Path, id: Option<&str>) -> Result<(), Failure> {
-    let Some(id) = id.filter(|_| config::refuse_changeable(archive).is_err()) else {
+fn refuse_former_key(archive: &Path, id: Option<String>) -> Result<(), Failure> {
+    let Some(id) = id else {
         return Ok(());
     };
     let text = format!(
@@ -201,13 +225,11 @@ fn refuse_former_key(archive: &Path, id: Option<&str>) -> Result<(), Failure> {
 
 /// Refuses a directory in the place of an archive: it has neither a digest nor a signature, so whoever can change a stick could put any
 /// files there.
-fn refuse_instead_of_archive(directory: &Path, approval: &ApprovalArgs) -> Result<(), Failure> {
-    let ending = directory.extension().unwrap_or_default();
-    let is_named = ["gz", "age"].iter().any(|archive| ending == *archive);
-    if !is_named && approval.sha256.is_none() && approval.allowed_signers.is_none() {
+fn refuse_directory(directory: &Path) -> Result<(), Failure> {
+    if !directory.is_dir() {
         return Ok(());
     }
     let text = format!("{} is a directory, not a backup", directory.display());
-    let hint = "do not restore it; name another backup: rescue-kit backup list";
+    let hint = "name another backup: rescue-kit backup list; only for a copy that you made and that never left this machine: --plain-copy";
     Err(Failure::new(Exit::Refused, text, hint))
 }

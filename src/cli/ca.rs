@@ -87,8 +87,7 @@ fn stage(context: &Context, out: &Path) -> Result<Exit, Failure> {
 }
 
 fn init(context: &Context, args: &CaInit) -> Result<Exit, Failure> {
-    config::refuse_changeable(&args.template)?;
-    let bytes = config::bounded(&args.template, 1 << 20)?;
+    let bytes = config::instructions(&args.template)?;
     let template = Template::parse(&bytes).map_err(|error| {
         let text = format!("{} {error}", args.template.display());
         Failure::usage(text, "see templates/ca.json for the format")

@@ -164,8 +164,7 @@ fn own_directory() -> Result<PathBuf, Failure> {
 }
 
 fn public_key(path: &Path) -> Result<Vec<u8>, Failure> {
-    config::refuse_changeable(path)?;
-    let text = config::bounded(path, 1 << 20)?;
+    let text = config::instructions(path)?;
     file_signature::fingerprint(&text).map_err(|error| {
         let hint = "name an Ed25519 public key: signer.pub, or the FILE.pub that ssh-keygen wrote";
         Failure::new(Exit::Refused, format!("{} {error}", path.display()), hint)

@@ -72,8 +72,8 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
 
 /// Whether a path stands for stdin or another open descriptor.
 fn is_open(path: &Path) -> bool {
-    let open = ["-", "/dev/fd", "/proc/self/fd"];
-    open.iter().any(|open| path.starts_with(open))
+    let is_descriptor = |open| path.parent() == Some(Path::new(open));
+    path == Path::new("-") || ["/dev/fd", "/proc/self/fd"].into_iter().any(is_descriptor)
 }
 
 /// Who can decrypt the copies, according to `--encrypt-to`.
@@ -97,8 +97,7 @@ pub(super) fn readers(context: &Context, args: &CopyArgs) -> Result<Option<Reade
     } else {
         let path = Path::new(to);
         // Whoever could change it could read the copies.
-        config::refuse_changeable(path)?;
-        let bytes = config::bounded(path, LIMIT as u64)?;
+        let bytes = config::instructions(path)?;
         String::from_utf8_lossy(&bytes).into_owned()
     };
     let readers = Readers::from_text(&text).map_err(|error| {
@@ -106,13 +105,11 @@ pub(super) fn readers(context: &Context, args: &CopyArgs) -> Result<Option<Reade
         let hint = "--encrypt-to with a key of age-keygen, an id_ed25519.pub or id_rsa.pub, or: --encrypt-to passphrase";
         Failure::new(Exit::Refused, text, hint)
     })?;
-    if !context.global.quiet {
-        // A file can have more keys than the operator knows of.
-        let label = "rescue-kit:";
-        let names = readers.names().join(", ");
-        let text = format!("who has the private key of one of these can read the copies: {names}");
-        stderr(&labelled(label, label, &text));
-    }
+    // A file can have more keys than the operator knows of.
+    let label = "rescue-kit:";
+    let names = readers.names().join(", ");
+    let text = format!("who has the private key of one of these can read the copies: {names}");
+    stderr(&labelled(label, label, &text));
     Ok(Some(readers))
 }
 

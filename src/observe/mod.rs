@@ -13,8 +13,8 @@ pub use live::Depth;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::host::fs::StoreError;
 use crate::host::fs::disk::Disk;
+use crate::host::fs::{Rights, StoreError};
 use crate::host::systemd;
 use crate::node::facts::Facts;
 use crate::node::inventory::{
@@ -179,7 +179,7 @@ fn authorities(
             keys: Vec::new(),
             aliases: Vec::new(),
         };
-        match all.iter_mut().find(|known| is_one(known, &state)) {
+        match all.iter_mut().find(|known| is_one(reader, known, &state)) {
             Some(known) => known.aliases.push(state.id),
             None => all.push(state),
         }
@@ -279,7 +279,7 @@ fn copies(
 }
 
 /// Whether two CAs of the profile are the same: they use one file, or the second is a copy without a key.
-fn is_one(known: &AuthorityState, other: &AuthorityState) -> bool {
+fn is_one(reader: &Reader, known: &AuthorityState, other: &AuthorityState) -> bool {
     if known.external != other.external {
         return false;
     }
@@ -287,17 +287,32 @@ fn is_one(known: &AuthorityState, other: &AuthorityState) -> bool {
         .cert()
         .zip(other.cert())
         .is_some_and(|(a, b)| a.der == b.der);
-    known.cert_path == other.cert_path || (copy && other.key == Observed::Absent)
+    known.cert_path == other.cert_path
+        || (copy
+            && other.key == Observed::Absent
+            && may_name(reader, &other.cert_path, &known.cert_path))
+}
+
+/// Whether only root and those who can change the certificate of a CA can change its copy. Everybody can read that certificate, so with a
+/// copy, the account of etcd could choose the CA that signs for it.
+fn may_name(reader: &Reader, copy: &Path, original: &Path) -> bool {
+    let owner = |path| reader.as_read(path).map_or(0, |(uid, _)| uid);
+    let rights = |path| reader.rights_at(path, owner(original)).ok();
+    [0, owner(original)].contains(&owner(copy))
+        && rights(copy)
+            .is_some_and(|of_copy| of_copy == Rights::Own || Some(of_copy) == rights(original))
 }
 
 /// Merges the required names of credentials that share one certificate file.
 fn share_names(reader: &Reader, credentials: &mut [CredentialState]) -> Result<(), StoreError> {
-    let mut first: BTreeMap<PathBuf, usize> = BTreeMap::new();
+    let mut first = BTreeMap::new();
     for index in 0..credentials.len() {
         let Some((cert, _)) = credentials[index].files() else {
             continue;
         };
-        let before = *first.entry(reader.real(cert)?).or_insert(index);
+        // By now, another account may have made its file a link to one of root's.
+        let file = (reader.real(cert)?, reader.as_read(cert));
+        let before = *first.entry(file).or_insert(index);
         if before == index {
             continue;
         }

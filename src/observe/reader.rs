@@ -79,6 +79,13 @@ impl<'a> Reader<'a> {
         Ok(bytes)
     }
 
+    /// The owner and the digest that a file had when it was read.
+    pub(super) fn as_read(&self, path: &Path) -> Option<(u32, Digest)> {
+        let objects = self.objects.borrow();
+        let version = objects.get(&place(path))?.present()?;
+        Some((version.meta.uid, version.sha256))
+    }
+
     /// Whether a file that was read has PEM blocks that Kubernetes does not read.
     pub(super) fn is_odd(&self, path: &Path) -> bool {
         self.odd.borrow().contains(path)

@@ -167,7 +167,9 @@ pub fn plan(target: &Target, policy: &Policy) -> Result<(Inventory, Plan), Rescu
 /// flags: anybody may have edited the saved one, which could name any key, file or command.
 pub fn check_saved_plan(target: &Target, plan: &Plan) -> Result<(Inventory, Plan), RescueError> {
     let inventory = target.observe(false, Depth::Running)?;
-    if plan.node.id != inventory.node.id {
+    if plan.node.id != inventory.node.id
+        || plan.node.name.as_ref().map(|name| &*name.value) != inventory.node_name()
+    {
         let name = plan
             .node
             .name

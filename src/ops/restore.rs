@@ -196,14 +196,13 @@ pub fn read_copy(target: &Target, directory: &Path) -> Result<Backup, RescueErro
     Ok(backup)
 }
 
-/// Plans to replace every file and link that differs from the backup in content or metadata.
-pub fn plan_restore(
-    target: &Target,
+/// Refuses the backup of another node, and one under the name of another backup.
+pub fn refuse_other(
+    inventory: &Inventory,
     backup: &Backup,
     path: &str,
     typed: Option<Digest>,
-) -> Result<(Inventory, Plan), RescueError> {
-    let inventory = target.observe(false, Depth::Running)?;
+) -> Result<(), RescueError> {
     let own = name(&inventory.node);
     // A new installation has another id. Then the operator knows the backup by its digest.
     let is_own_again = typed.is_some() && own.is_some() && own == name(&backup.manifest.node);
@@ -217,8 +216,19 @@ pub fn plan_restore(
         let why = format!("{path} has the name of {other} backup, but was made at {at}");
         return Err(RescueError::OtherBackup(why));
     }
-    let commit = steps(target, &inventory, backup)?;
-    let plan = Plan {
+    Ok(())
+}
+
+/// Plans to replace every file and link that differs from the backup in content or metadata. This reads the paths that the backup
+/// names, so it must have been accepted.
+pub fn plan_restore(
+    target: &Target,
+    inventory: &Inventory,
+    backup: &Backup,
+    path: &str,
+) -> Result<Plan, RescueError> {
+    let commit = steps(target, inventory, backup)?;
+    Ok(Plan {
         format: FORMAT,
         purpose: Purpose::Restore(path.to_owned()),
         profile: target.profile.name.clone(),
@@ -231,11 +241,11 @@ pub fn plan_restore(
             ..Phases::default()
         },
         directories: backup.manifest.directories.clone(),
+        owners: backup.manifest.owners.clone(),
         remaining: Vec::new(),
         downtime_seconds: 0,
         policy: crate::plan::Policy::default(),
-    };
-    Ok((inventory, plan))
+    })
 }
 
 /// A step for each file and link that differs from the backup.
@@ -295,8 +305,39 @@ fn misnamed(path: &str, made: Utc) -> Option<&'static str> {
     }
 }
 
-/// The id of a CA or key pair that has a key in the backup which the node does not trust now. That key may have leaked.
-pub fn former_key<'a>(inventory: &'a Inventory, backup: &Backup) -> Option<&'a str> {
+/// The id of a CA or key pair whose rotation a backup from outside of the state directory would undo. The former key may have leaked.
+pub fn undone_rotation(
+    target: &Target,
+    inventory: &Inventory,
+    backup: &Backup,
+    path: &Path,
+) -> Result<Option<String>, RescueError> {
+    let state = &target.look.state_dir;
+    if path.starts_with(
+        target
+            .state
+            .root()
+            .join(state.strip_prefix("/").unwrap_or(state)),
+    ) {
+        return Ok(None);
+    }
+    // The files may be lost now, so the node after its last run counts, too.
+    let last = runs::run_names(target)?.iter().rev().find_map(|name| {
+        let after = runs::open_run(target, name)
+            .ok()?
+            .dir
+            .read(run_dir::AFTER)
+            .ok()??;
+        serde_json::from_slice::<Inventory>(&after).ok()
+    });
+    let mut known = std::iter::once(inventory).chain(&last);
+    Ok(known
+        .find_map(|known| former_key(known, backup))
+        .map(str::to_owned))
+}
+
+/// The id of a CA or key pair that has a key in the backup which the node does not trust.
+fn former_key<'a>(inventory: &'a Inventory, backup: &Backup) -> Option<&'a str> {
     let text = |path: &Path| backup.bytes(&Place::File(path.to_path_buf()));
     let cas = inventory.authorities.iter().filter_map(|ca| {
         let (now, then) = (

@@ -69,6 +69,9 @@ pub struct Plan {
     /// Permission bits of directories that are created; the default is 0755.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub directories: BTreeMap<String, u32>,
+    /// User and group of directories that are created, unless they are root's.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub owners: BTreeMap<String, (u32, u32)>,
     /// What the operator must do on the node afterwards, in restart order.
     pub remaining: Vec<Remaining>,
     /// For how many seconds the API server will probably not answer, as measured on an idle node.
@@ -344,6 +347,7 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
         at: inventory.at,
         phases: draft.phases,
         directories: BTreeMap::new(),
+        owners: BTreeMap::new(),
         remaining,
         downtime_seconds,
         policy: policy.clone(),

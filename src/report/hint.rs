@@ -7,8 +7,9 @@ use crate::pki::name::printable;
 use crate::report::text::WIDTH;
 
 /// The programs with which the commands in hints begin.
-const PROGRAMS: [&str; 22] = [
+const PROGRAMS: [&str; 23] = [
     "age",
+    "cat",
     "chattr",
     "chmod",
     "cp",

@@ -452,7 +452,7 @@ fn issue(stage: &Stage, now: Utc) -> String {
     let id = format!("  {:<24}", printable(&stage.credential));
     let mut text = labelled(&id, &id, &printable(&stage.why.join("; ")));
     let key = match &recipe.key {
-        KeyPlan::New { algorithm, .. } => format!("new {algorithm} key"),
+        KeyPlan::New { algorithm, .. } => printable(&format!("new {algorithm} key")),
         KeyPlan::Reuse => "the old key".to_owned(),
         KeyPlan::File(_) => "the requested key".to_owned(),
     };

@@ -401,7 +401,7 @@ fn a_plain_copy_is_restored_only_if_nobody_else_can_change_it() {
     let copy = node.root.with_file_name("copy");
     let [from, to] = [&node.root, &copy].map(|path| path.to_str().unwrap());
     other("cp", &["--archive", from, to], Path::new("/")).exits(0);
-    let restore = ["backup", "restore", to, "--yes"];
+    let restore = ["backup", "restore", "--plain-copy", to, "--yes"];
     node.write("/etc/kubernetes/admin.conf", "lost");
     node.run(&restore).exits(0);
     assert_ne!(node.read("/etc/kubernetes/admin.conf"), b"lost");
@@ -418,7 +418,7 @@ fn a_link_does_not_hide_who_can_change_a_copy() {
     let copy = node.root.with_file_name("copy");
     let [from, to] = [&node.root, &copy].map(|path| path.to_str().unwrap());
     other("cp", &["--archive", from, to], Path::new("/")).exits(0);
-    let restore = ["backup", "restore", to, "--yes"];
+    let restore = ["backup", "restore", "--plain-copy", to, "--yes"];
     node.run(&restore).exits(0);
     give_to_a_user(&copy.join("etc/kubernetes/ssl"));
     node.run(&restore)

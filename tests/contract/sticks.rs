@@ -46,7 +46,7 @@ fn new_keys_are_not_written_to_a_stick_however_it_is_named() {
 fn no_link_on_a_stick_is_followed() {
     let script = r#"ln -s "$pki" stick/folder; ln -s "$pki/ca.key" stick/file
         for words in 'inspect --from stick/folder' 'ca export --out stick/folder/new' 'plan --out stick/folder/plan' \
-            'ca rotate trust --from stick/folder --yes' 'backup restore stick/folder --yes' 'plan --answers stick/file' \
+            'ca rotate trust --from stick/folder --yes' 'backup restore --plain-copy stick/folder --yes' 'plan --answers stick/file' \
             'kit build --out stick/kit --binary stick/file' 'backup create --to stick --encrypt-to stick/file' \
             'plan --from stick/file' 'run --all --yes --sign-key stick/file'; do
             refused 'through a link on a removable disk' $words
@@ -74,8 +74,21 @@ fn a_backup_on_a_stick_undoes_a_rotation_only_with_its_digest() {
             rk {what} rotate begin --out new --yes
             for phase in trust sign drop; do rk {what} rotate $phase --from new --yes; done
             refused 'no longer trusts' backup restore stick/newest.tar.gz --yes
+            cp stick/newest.tar.gz ~; rm "$pki/ca.crt" "$pki/sa.pub"
+            refused 'no longer trusts' backup restore ~/newest.tar.gz --yes
             rk backup restore stick/newest.tar.gz --yes --sha256 "$(sha256sum <stick/newest.tar.gz | cut -c -64)""#
         );
         with_stick("ext4", &script);
     }
+}
+
+#[test]
+fn a_copy_of_what_was_on_a_stick_cannot_look_different_to_the_operator() {
+    let script = r"rk ca rotate begin --out new --yes; mv new/ca.crt new/.hidden; ln -s /proc/self/cwd/new/.hidden new/ca.crt
+        refused 'is a link' ca rotate trust --from new --yes
+        printf 'all = true # \302\2332K\n' >answers
+        refused 'could hide other lines' plan --answers answers
+        cp -a root backup.tar
+        refused 'is a directory, not a backup' backup restore backup.tar --yes";
+    with_stick("ext4", script);
 }

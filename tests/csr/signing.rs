@@ -303,7 +303,7 @@ fn one_command_signs_several_folders() {
     symlink(trip.stick(), many.join("link")).unwrap();
     fs::create_dir(many.join("empty")).unwrap();
     for (ca, _) in AUTHORITIES {
-        trip.sign_folder(&many, ca, &[]).exits(0);
+        trip.sign_folder(&many, ca, &["--many"]).exits(0);
     }
     assert!(many.join("cp3/etcd-peer.crt").exists());
     assert_eq!(
@@ -311,7 +311,7 @@ fn one_command_signs_several_folders() {
         Vec::<String>::new(),
         "links are not followed"
     );
-    trip.sign_folder(&many, "ca", &[])
+    trip.sign_folder(&many, "ca", &["--many"])
         .exits(0)
         .prints("cp2/apiserver was signed before");
 }
@@ -328,7 +328,7 @@ fn a_refused_request_blocks_only_its_own_folder() {
     }
     fs::remove_file(many.join("cp2/scheduler.conf.csr")).unwrap();
     fs::write(many.join("cp3/manifest.json"), "{").unwrap();
-    trip.sign_folder(&many, "ca", &[])
+    trip.sign_folder(&many, "ca", &["--many"])
         .exits(5)
         .says("refused some requests; 7 request(s) were signed")
         .says("cp2/scheduler.conf.csr is missing")
@@ -678,7 +678,7 @@ fn only_a_folder_with_the_given_digest_is_signed() {
     trip.forge(|manifest| manifest["profile"] = "kubeadm-worker".into());
     trip.sign("ca", &words)
         .exits(5)
-        .says("has none of the given digests");
+        .says("does not have the given digest");
     assert_eq!(answers(&trip), Vec::<String>::new());
 }
 
@@ -857,4 +857,38 @@ fn subject_usages_and_names_are_shown_before_the_question() {
         assert!(shown.contains(part), "`{part}` is not in:\n{shown}");
     }
     assert_eq!(answers(&trip), Vec::<String>::new());
+}
+
+#[test]
+fn what_the_operator_says_about_one_node_does_not_count_for_another() {
+    let trip = Trip::of("p256");
+    let made = trip.generate(&["--output", "json"]).json();
+    let (own, other) = (made["sha256"].as_str().unwrap(), "0".repeat(64));
+    fs::rename(trip.stick(), trip.desk("cp1")).unwrap();
+    let sign = |flags: &str| {
+        trip.sign_folder(
+            trip.desk.path(),
+            "ca",
+            &flags.split(' ').collect::<Vec<_>>(),
+        )
+    };
+    sign("--yes").exits(5).says("is one of several folders");
+    sign(&format!("--node cp1,cp2 --sha256 {other},{own}"))
+        .exits(5)
+        .says("does not have the given digest");
+    sign(&format!("--node cp1,cp2 --sha256 {own}")).exits(2);
+    sign("--node t1,t2 --profile kamaji --allow-subject x")
+        .exits(2)
+        .says("one node at a time");
+    sign(&format!("--node cp1,cp2 --sha256 {own},{other}")).exits(0);
+}
+
+#[test]
+fn a_ca_certificate_that_was_changed_signs_nothing() {
+    let trip = Trip::generated("p256");
+    trip.openssl(&["x509", "-in", "ca.crt", "-badsig", "-out", "changed.crt"]);
+    fs::rename(trip.desk("changed.crt"), trip.desk("ca.crt")).unwrap();
+    trip.sign("ca", &[])
+        .exits(5)
+        .says("was changed after it was signed");
 }

@@ -92,12 +92,12 @@ fn damaged_missing_and_additional_files_are_listed() {
         .prints("the running program is not the one in the kit");
     fs::write(kit.join("w1.csr"), "").unwrap();
     fs::create_dir(kit.join("System Volume Information")).unwrap();
-    fs::write(kit.join("man/more.1"), "").unwrap();
+    fs::write(kit.join("man/._more.1"), "").unwrap();
     let ran = bench
         .verify("kit", &signer)
         .exits(0)
         .prints("other file: System Volume Information/");
-    ran.prints("other file: man/more.1")
+    ran.prints("other file: man/._more.1")
         .prints("other file: w1.csr");
     let mut page = fs::read(kit.join("runbook/ca.txt")).unwrap();
     page[100] ^= 1;
@@ -186,4 +186,17 @@ fn only_signer_proves_the_origin_of_a_kit() {
         .verify("kit", &["--signer", &bench.text("key.pub")])
         .exits(3)
         .prints("SHA256SUMS is not signed");
+}
+
+#[test]
+fn links_and_files_in_the_directories_of_a_kit_are_faults() {
+    let bench = Bench::new();
+    let kit = bench.text("kit");
+    run(&["kit", "build", "--out", &kit], &[]).exits(0);
+    symlink("/etc/shadow", bench.path("kit/report.html")).unwrap();
+    fs::write(bench.path("kit/completions/more.bash"), "").unwrap();
+    run(&["kit", "verify", &kit], &[])
+        .exits(3)
+        .prints("report.html is a link")
+        .prints("completions/more.bash was added to a directory of the kit");
 }

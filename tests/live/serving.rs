@@ -23,7 +23,7 @@ fn a_serving_certificate_is_approved_only_if_asked() {
     );
     assert!(
         said.to_string()
-            .contains("kubectl certificate approve csr-"),
+            .contains("rescue-kit run --approve-serving"),
         "{said:#}"
     );
     lab.kit("cp1", &["run", "--yes"]).ok();

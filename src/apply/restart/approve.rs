@@ -15,6 +15,7 @@ use crate::node::facts::Facts;
 use crate::observe::live::cluster;
 use crate::pki::crypto;
 use crate::pki::csr::Request;
+use crate::pki::pem;
 use crate::pki::san::San;
 
 /// How long the kubelet may take to write its request after its start.
@@ -76,6 +77,10 @@ impl ProcessController<'_> {
 fn why_foreign(request: &Value, node: &str, facts: &Facts) -> Option<String> {
     let text = request["spec"]["request"].as_str().unwrap_or_default();
     let text = STANDARD.decode(text).unwrap_or_default();
+    // The signer of Kubernetes reads this text itself, and must find the same request.
+    if !pem::is_read_by_go(&text) || !pem::blocks(&text).is_ok_and(|blocks| blocks.len() == 1) {
+        return Some("it is not one plain PEM block".to_owned());
+    }
     let wish = match Request::from_pem(&text) {
         Ok(request) if crypto::verify_request(&request).is_ok() => request.wish,
         Ok(_) => return Some("it is not signed by its own key".to_owned()),
@@ -123,6 +128,8 @@ mod tests {
         let mut facts = Facts::default();
         facts.add("fact:addresses", "10.0.0.1", "");
         facts.add("fact:hostname", "cp1.lab", "");
+        let twice = STANDARD.encode(format!(" {0}{0}", to_pem(&der)));
+        assert!(why_foreign(&json!({ "spec": { "request": twice } }), "cp1", &facts).is_some());
         why_foreign(&request, "cp1", &facts)
     }
 

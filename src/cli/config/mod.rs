@@ -3,6 +3,7 @@
 pub mod rotation;
 
 use std::collections::BTreeMap;
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use crate::cli::error::{Failure, meant};
 use crate::cli::exit::Exit;
 use crate::diagnose::defect::RenewBefore;
 use crate::host::clock;
-use crate::host::fs::{Disk, StoreError, medium, refuse_carried_links, rights};
+use crate::host::fs::{Disk, StoreError, medium, rights};
 use crate::host::removable::Medium;
 use crate::node::profile::{Profile, duration};
 use crate::ops::origin::{Approval, Signed};
@@ -113,7 +114,7 @@ pub fn profile_choice(text: &str) -> Result<ProfileChoice, Failure> {
     if !text.contains('/') && !is_toml {
         return Ok(ProfileChoice::Named(text.to_owned()));
     }
-    refuse_changeable(text.as_ref())?;
+    instructions(text.as_ref())?;
     profile_file(PathBuf::from(text))
 }
 
@@ -135,8 +136,7 @@ pub fn approval(args: &ApprovalArgs, file: &Path) -> Result<Approval, Failure> {
     let signed = match &args.allowed_signers {
         None => None,
         Some(allowed) => {
-            refuse_changeable(allowed)?;
-            let allowed = bounded(allowed, 1 << 20)?;
+            let allowed = instructions(allowed)?;
             let signature = PathBuf::from(format!("{}.sig", file.display()));
             let signature = signature.exists().then(|| bounded(&signature, 1 << 20));
             Some(Signed {
@@ -197,8 +197,7 @@ pub fn selection(args: &Selection, profile: &Profile) -> Result<Policy, Failure>
             )
         })?;
         check_id(id, &ids)?;
-        refuse_changeable(path.as_ref())?;
-        let bytes = bounded(path.as_ref(), 1 << 20)?;
+        let bytes = instructions(path.as_ref())?;
         let template = Template::parse(&bytes).map_err(|error| {
             Failure::usage(format!("{path} {error}"), "see templates/ for the format")
         })?;
@@ -230,7 +229,7 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
         if !path.exists() {
             continue;
         }
-        let bytes = bounded(&path, 1 << 20)?;
+        let bytes = compared(&path)?;
         let chain = Cert::all_from_pem(&bytes).map_err(|error| {
             let text = format!("{} {error}", path.display());
             Failure::new(Exit::Refused, text, "rescue-kit ca export --out DIR")
@@ -325,7 +324,7 @@ pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
     use std::io::Read;
     use std::os::unix::fs::OpenOptionsExt;
     let unreadable = |error: std::io::Error| Failure::unreadable(path, &error);
-    refuse_carried_links(path)?;
+    let on = medium(path)?;
     // Opening a device can do something, such as start a watchdog.
     if !path.metadata().map_err(unreadable)?.is_file() {
         return Err(unusable(path, NOT_REGULAR));
@@ -340,7 +339,8 @@ pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
     let metadata = file.metadata().map_err(unreadable)?;
     // Another user's link can lead to what the kernel says about his process, and he can let the reader wait for ever.
     let is_of_kernel = rustix::fs::fstatfs(&file).is_ok_and(|found| found.f_type == rights::PROC);
-    if is_of_kernel || !metadata.is_file() {
+    let has_become_link = on.is_some() && Medium::of(file.as_fd()) != on;
+    if is_of_kernel || has_become_link || !metadata.is_file() {
         return Err(unusable(path, NOT_REGULAR));
     }
     if metadata.len() > limit {
@@ -352,6 +352,34 @@ pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
         .read_to_end(&mut bytes)
         .map_err(unreadable)?;
     Ok(bytes)
+}
+
+/// Reads a text that says what to do or whom to trust. The operator may have checked it with `cat`.
+pub fn instructions(path: &Path) -> Result<Vec<u8>, Failure> {
+    refuse_changeable(path)?;
+    let bytes = bounded(path, 1 << 20)?;
+    let hides = |line: &str| {
+        line.contains(|c: char| c.is_control() && c != '\t' || c == char::REPLACEMENT_CHARACTER)
+    };
+    let Some(index) = String::from_utf8_lossy(&bytes).lines().position(hides) else {
+        return Ok(bytes);
+    };
+    let text = format!(
+        "line {} of {} is not UTF-8, or has a control character, which could hide other lines",
+        index + 1,
+        path.display()
+    );
+    let hint = format!("look at it: cat -v {}", quoted(&path.display().to_string()));
+    Err(Failure::new(Exit::Refused, text, hint))
+}
+
+/// Reads a certificate or key in a directory whose digest the operator has compared. A link can lead `sha256sum` to another file than
+/// this program, through `/proc/self`.
+fn compared(path: &Path) -> Result<Vec<u8>, Failure> {
+    if path.is_symlink() {
+        return Err(unusable(path, "is a link, so its digest proves nothing"));
+    }
+    bounded(path, 1 << 20)
 }
 
 fn unusable(path: &Path, why: &str) -> Failure {
@@ -366,7 +394,8 @@ pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
     if at.exists() && !at.is_dir() && !at.is_file() {
         return Err(unusable(path, NOT_REGULAR));
     }
-    refuse_carried_links(path)?;
+    // A link on a stick is refused, without the advice to copy what it leads to.
+    medium(path)?;
     let disk = Disk::open(Path::new("/"))?;
     let inside = if at.is_dir() {
         disk.list(&at)?

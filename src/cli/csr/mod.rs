@@ -3,6 +3,7 @@
 mod key;
 mod pipe;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
@@ -30,6 +31,7 @@ use crate::ops::csr::signed::{Cap, Row, Signed, State};
 use crate::ops::rescue;
 use crate::ops::target::{self, Target};
 use crate::pki::cert_template::Usage;
+use crate::pki::digest::Digest;
 use crate::pki::issue::Authority;
 use crate::pki::name::{printable, quoted, quoted_path};
 use crate::plan::Policy;
@@ -171,6 +173,7 @@ fn show_made(
     );
     stdout(&command(2, &sign));
     stdout(&format!("  rescue-kit csr install {out}\n"));
+    stdout("Sign only if this is the layout and the node that you expect.\n");
 }
 
 /// Which other certificates the installing run renews.
@@ -264,7 +267,8 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
         authority: &authority,
         profile: &profile,
         nodes: &nodes,
-        manifests: &args.sha256,
+        manifests: &digests(args)?,
+        many: args.many,
         terms: &terms,
         max_validity,
         only: &args.only,
@@ -478,5 +482,27 @@ fn profile(context: &Context, args: &Sign) -> Result<Profile, Failure> {
             "--node NAME, or for several folders: --node NAME,NAME",
         ));
     }
+    let is_allowed = !args.allow_name.is_empty() || !args.allow_subject.is_empty();
+    if terms::is_limited(&profile) && is_allowed && (args.many || args.node.len() > 1) {
+        let text = "each of these nodes could take the names that you allow for another one";
+        return Err(Failure::usage(
+            text,
+            "sign for one node at a time: --node NAME",
+        ));
+    }
     Ok(profile)
+}
+
+/// The digest of each node's manifest; under the empty name if no node is named. A node could show the digest of a folder that it forged
+/// for another one.
+fn digests(args: &Sign) -> Result<BTreeMap<String, Digest>, Failure> {
+    if !args.sha256.is_empty() && args.sha256.len() != args.node.len().max(1) {
+        let text = "each node needs its own digest, in the same order";
+        return Err(Failure::usage(
+            text,
+            "--node NAME,NAME --sha256 DIGEST,DIGEST",
+        ));
+    }
+    let nodes = args.node.iter().cloned().chain([String::new()]);
+    Ok(nodes.zip(args.sha256.iter().copied()).collect())
 }

@@ -7,9 +7,10 @@ use serde_json::{Map, Value, json};
 
 use crate::cli::args::Sign;
 use crate::cli::context::Context;
-use crate::cli::csr::{payload, refusal};
+use crate::cli::csr::{line, payload, refusal};
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
+use crate::cli::terminal::stderr;
 use crate::cli::{envelope, report};
 use crate::host::clock::Stopwatch;
 use crate::ops::csr::files::{Files, Text};
@@ -17,7 +18,9 @@ use crate::ops::csr::sign::Signing;
 use crate::ops::csr::signed::{Signed, State};
 
 /// The largest input, in bytes: 256 MiB, room for 50,000 workers.
-const LIMIT: u64 = 256 << 20;
+const OF_MANY: u64 = 256 << 20;
+/// The same for one node. JSON can take 200 times as much memory.
+const OF_ONE: u64 = 1 << 20;
 
 /// The requests of one node that the operator named, or of several by name.
 pub(super) struct Input {
@@ -36,7 +39,7 @@ pub(super) fn requests(args: &Sign) -> Result<Input, Failure> {
         let text = "stdin cannot carry both the requests and a secret";
         return Err(Failure::usage(text, "name a file, or /dev/fd/3"));
     }
-    let value = read()?;
+    let value = read(if args.many { OF_MANY } else { OF_ONE })?;
     if let [node] = args.node.as_slice() {
         let texts = vec![(node.clone(), value)];
         return Ok(Input {
@@ -46,7 +49,7 @@ pub(super) fn requests(args: &Sign) -> Result<Input, Failure> {
     }
     let hint = "for one node: --node NAME; for several: --many, and an object with the text of each node by its name";
     match value {
-        Value::Object(texts) if args.many && !texts.contains_key("schema") => Ok(Input {
+        Value::Object(texts) if args.many => Ok(Input {
             texts: texts.into_iter().collect(),
             is_one: false,
         }),
@@ -59,7 +62,7 @@ pub(super) fn requests(args: &Sign) -> Result<Input, Failure> {
 
 /// Reads the certificates of this node.
 pub(super) fn certificates() -> Result<Files, Failure> {
-    let text = Text::parse(&read()?).map_err(|error| {
+    let text = Text::parse(&read(OF_ONE)?).map_err(|error| {
         Failure::new(
             Exit::Refused,
             format!("stdin {error}"),
@@ -69,9 +72,9 @@ pub(super) fn certificates() -> Result<Files, Failure> {
     Ok(text.into())
 }
 
-fn read() -> Result<Value, Failure> {
+fn read(limit: u64) -> Result<Value, Failure> {
     let mut bytes = Vec::new();
-    let read = io::stdin().take(LIMIT).read_to_end(&mut bytes);
+    let read = io::stdin().take(limit).read_to_end(&mut bytes);
     read.map_err(|error| Failure::unreadable("-".as_ref(), &error))?;
     if bytes.trim_ascii().is_empty() {
         return Ok(Value::Null);
@@ -105,6 +108,9 @@ pub(super) fn sign(context: &Context, signing: &Signing, input: &Input) -> Resul
     all.milliseconds.sign = watch.millis();
     let mut payload = payload(signing.authority, &all);
     if input.is_one {
+        if !context.global.quiet {
+            stderr(&all.requests.iter().map(line).collect::<String>());
+        }
         let text = nodes.into_iter().next().map(|(_, text)| text);
         payload.extend(
             text.and_then(|text| text.as_object().cloned())

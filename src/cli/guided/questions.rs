@@ -12,7 +12,7 @@ use crate::cli::terminal::stderr;
 use crate::host::fs::RunDir;
 use crate::host::removable;
 use crate::node::inventory::Inventory;
-use crate::pki::name::quoted;
+use crate::pki::name::{printable, quoted};
 use crate::plan::Plan;
 use crate::plan::diff;
 use crate::plan::options::Answers;
@@ -113,7 +113,7 @@ impl Visit<'_> {
             .free_bytes(&self.target.look.state_dir)
             .map_or_else(|_| "unknown".to_owned(), size);
         let text = format!(
-            "The backup is written to {} ({free} free) before the first change. Choose a USB stick for a second copy, without CA keys:",
+            "The backup is written to {} ({free} free) before the first change. Choose a USB stick for a second copy, without CA keys. It has the administrator's key in clear, so guard that stick:",
             here.display()
         );
         stderr(&format!("\n{}", screens::paragraph(&text)));
@@ -126,7 +126,7 @@ impl Visit<'_> {
                 stick.kind,
                 size(stick.free)
             );
-            items.push(about);
+            items.push(printable(&about));
         }
         items.push("another directory".to_owned());
         let chosen = match self.context.interview().choose(&items).map_err(silence)? {

@@ -111,7 +111,7 @@ pub fn pack(entries: &[Entry], at: Utc, out: &mut dyn Write) -> Result<(), Archi
 
 /// Unpacks a whole archive into memory, at most [`MAX_TOTAL`] bytes, and checks all of it first.
 pub fn unpack(bytes: impl Read) -> Result<Vec<Entry>, ArchiveError> {
-    Ok(examine(bytes)?.entries)
+    Ok(unpack_within(bytes, MAX_STREAM)?.entries)
 }
 
 #[derive(Default)]
@@ -122,8 +122,23 @@ pub struct Unpacked {
 }
 
 /// As [`unpack`], for an archive that people unpack with other programs, too.
-pub fn examine(bytes: impl Read) -> Result<Unpacked, ArchiveError> {
-    unpack_within(bytes, MAX_STREAM)
+pub fn examine(bytes: &[u8]) -> Result<Unpacked, ArchiveError> {
+    let mut unpacked = unpack_within(bytes, MAX_STREAM)?;
+    // Deflate, no flags, no time.
+    let is_plain_gzip = bytes.starts_with(&[0x1f, 0x8b, 8, 0, 0, 0, 0, 0]);
+    unpacked.is_repacked |= !is_plain_gzip || bytes.first_chunk().is_some_and(is_tar_header);
+    Ok(unpacked)
+}
+
+/// Whether compressed bytes are a tar header, too. Then `tar xf` does not decompress them, and finds other files.
+fn is_tar_header(block: &[u8; 512]) -> bool {
+    let (before, field, after) = (&block[..148], &block[148..156], &block[156..]);
+    let bytes = || before.iter().chain(&[b' '; 8]).chain(after);
+    let unsigned: i32 = bytes().map(|byte| i32::from(*byte)).sum();
+    let signed: i32 = bytes().map(|byte| i32::from(byte.cast_signed())).sum();
+    let words = field.split(|byte| *byte <= b' ');
+    let mut sums = words.filter_map(|word| i32::from_str_radix(str::from_utf8(word).ok()?, 8).ok());
+    block[257..].starts_with(b"ustar") || sums.any(|sum| sum == unsigned || sum == signed)
 }
 
 /// As [`unpack`], with a limit for the decompressed data.

@@ -292,3 +292,16 @@ fn refuses_bombs_without_reading_them_whole() {
     assert_eq!(error.to_string(), "the archive has more than 1048576 bytes");
     assert_eq!(refusal(b"not gzip"), "the archive is damaged");
 }
+
+#[test]
+fn notices_a_second_archive_in_the_compressed_bytes() {
+    let own = packed(&[entry("a", "text")]);
+    assert!(!examine(&own).unwrap().is_repacked);
+    let with_extra = [&own[..3], &[4], &own[4..10], &[1, 0, b'x'], &own[10..]].concat();
+    assert!(examine(&with_extra).unwrap().is_repacked);
+    let mut old = Header::new_old();
+    old.as_mut_bytes()[..10].copy_from_slice(&own[..10]);
+    assert!(!is_tar_header(old.as_bytes()));
+    old.set_cksum();
+    assert!(is_tar_header(old.as_bytes()));
+}

@@ -161,13 +161,10 @@ pub(super) fn follow(path: &Path, made: Made) -> Result<OwnedFd, StoreError> {
 }
 
 /// The medium of a file or directory, or of its nearest existing parent; `None` for a disk of this machine.
+///
+/// Refuses a link on a removable disk or a share. Anybody may have made it, and it can lead to any file of this machine.
 pub fn medium(path: &Path) -> Result<Option<Medium>, StoreError> {
     Ok(nearest(path)?.and_then(|file| Medium::of(file.as_fd())))
-}
-
-/// Refuses a path with a link on a removable disk or a share. Anybody may have made it, and it can lead to any file of this machine.
-pub fn refuse_carried_links(path: &Path) -> Result<(), StoreError> {
-    nearest(path).map(drop)
 }
 
 /// The last file or directory that a path reaches.

@@ -4,11 +4,11 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use rustix::fs::{Access, AtFlags, Mode, StatVfsMountFlags};
+use rustix::fs::{Access, AtFlags, Gid, Mode, StatVfsMountFlags, Uid};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
-use super::descriptor::{sync_directory, time, timestamps};
+use super::descriptor::{entries, sync_directory, time, timestamps};
 use super::disk::{Disk, check};
 use super::{StoreError, failed, retry};
 use crate::node::location::FileTime;
@@ -100,6 +100,26 @@ impl Disk {
             }
         }
         Ok(new)
+    }
+
+    /// Sets user and group of a new directory. One with files stays as it is: another user may have moved it there.
+    pub fn give_empty_directory(
+        &self,
+        directory: &Path,
+        (uid, gid): (u32, u32),
+    ) -> Result<(), StoreError> {
+        let open = self.open_directory(directory)?;
+        if [uid, gid].contains(&u32::MAX) || !entries(&open, directory)?.is_empty() {
+            return Ok(());
+        }
+        let given =
+            retry(|| rustix::fs::fchown(&open, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid))));
+        given.map_err(|error| StoreError::Owner {
+            path: directory.to_path_buf(),
+            uid,
+            gid,
+            source: error.into(),
+        })
     }
 
     /// Removes a directory if it is empty. Succeeds if it is absent; does not follow a link.

@@ -23,7 +23,7 @@ mod swap;
 mod together;
 mod walk;
 
-pub use destination::{Destination, medium, refuse_carried_links};
+pub use destination::{Destination, medium};
 pub use disk::Disk;
 pub use lock::{Holder, Lock};
 pub use rights::Rights;

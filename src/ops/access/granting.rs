@@ -34,6 +34,7 @@ pub(super) fn begin_access(
         at: inventory.at,
         phases: Phases::default(),
         directories: BTreeMap::new(),
+        owners: BTreeMap::new(),
         remaining: Vec::new(),
         downtime_seconds: 0,
         policy: crate::plan::Policy::default(),

@@ -3,7 +3,7 @@
 //! Each folder or text is from one node, and all its requests are checked before the first is signed. The cores work on one
 //! folder each, so that ten thousand requests need no more memory than a few.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde_json::Value;
@@ -41,6 +41,10 @@ const ASK_NODE_AGAIN: &str = "run this on the node again: rescue-kit csr generat
 const DO_NOT: &str = "do not sign it; ask for the folder again";
 
 /// The CA and the rules by which it signs.
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a flag of the command line"
+)]
 pub struct Signing<'a> {
     pub authority: &'a Authority,
     /// The layout of the nodes, according to the operator.
@@ -48,8 +52,10 @@ pub struct Signing<'a> {
     /// The nodes that the requests must be from, according to the operator; each has a folder of its name, or the only folder.
     /// If empty, the manifests say whose requests they are.
     pub nodes: &'a BTreeSet<String>,
-    /// The digests of the manifests, if the operator has them.
-    pub manifests: &'a [Digest],
+    /// The digests of the manifests by node, if the operator has them.
+    pub manifests: &'a BTreeMap<String, Digest>,
+    /// Whether folders inside the named one are signed although no node is named.
+    pub many: bool,
     /// What a request may ask for.
     pub terms: &'a Terms,
     /// The longest validity, in seconds.
@@ -184,9 +190,6 @@ impl Signing<'_> {
             Ok(None) => return Ok(None),
             Err(error) => return refuse(&unreadable(&error), hint),
         };
-        if !self.manifests.is_empty() && !self.manifests.contains(&Digest::of(&json)) {
-            return refuse("has none of the given digests", DO_NOT);
-        }
         let manifest = match Manifest::parse(&json) {
             Ok(manifest) => manifest,
             Err(error) => return refuse(&error.to_string(), hint),
@@ -195,6 +198,10 @@ impl Signing<'_> {
             Ok(node) => node,
             Err((why, hint)) => return refuse(&why, hint),
         };
+        let digest = self.manifests.get(node.unwrap_or_default());
+        if !self.manifests.is_empty() && digest != Some(&Digest::of(&json)) {
+            return refuse("does not have the given digest", DO_NOT);
+        }
         let asked = manifest.authorities.iter();
         let ours = asked.filter(|(_, asked)| self.is(asked));
         Ok(Some(Ok(Folder {
@@ -214,7 +221,15 @@ impl Signing<'_> {
         manifest: &Manifest,
     ) -> Result<Option<&str>, (String, &'static str)> {
         let node = match self.nodes.first() {
-            None => return Ok(None),
+            None if folder.is_empty() || self.many => return Ok(None),
+            None => {
+                let why = "is one of several folders, and a worker on the way could have added it"
+                    .to_owned();
+                return Err((
+                    why,
+                    "name the control planes: --node NAME,NAME; or, if no other node had the stick: --many",
+                ));
+            },
             Some(only) if folder.is_empty() && self.nodes.len() == 1 => only,
             Some(_) => self.nodes.get(folder).ok_or_else(|| {
                 let why = "is in a folder that has not the name of a given node".to_owned();
@@ -404,7 +419,7 @@ impl Signing<'_> {
             Some(own @ "front-proxy-ca") => return rule.signer != own,
             own @ Some("kubernetes") if name.is_some() => name != own,
             own @ Some("kubernetes") => opens_api || names.any(|name| name == own),
-            _ => opens_api && profile.admin.is_empty(),
+            _ => false,
         };
         is_other && !self.only.contains(&entry.id)
     }

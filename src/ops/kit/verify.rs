@@ -68,6 +68,12 @@ pub fn verify(
         expected: None,
         running: running.and_then(|running| Some(binary?.0 == running)),
     };
+    faults.extend(
+        verified
+            .extra
+            .iter()
+            .filter_map(|name| added(directory, name)),
+    );
     faults.extend(signed(&dir, &list, signer, &mut verified));
     // Whoever changes a file can also write a new list. The same program writes the same files, and a signature vouches for others.
     if verified.running == Some(true) {
@@ -137,6 +143,22 @@ fn foreign(name: &str, own: &[File]) -> Option<Fault> {
     (!is_own).then(|| Fault {
         name: name.to_owned(),
         what: "is not written by this program".to_owned(),
+    })
+}
+
+/// Returns the defect of an additional file that could do harm: a shell writes through links, and the kit's directories are copied whole.
+fn added(directory: &Path, name: &str) -> Option<Fault> {
+    let what = match name.split_once('/') {
+        _ if directory.join(name).is_symlink() => "is a link",
+        // macOS leaves hidden files in every directory.
+        Some((_, file)) if !file.is_empty() && !file.starts_with('.') => {
+            "was added to a directory of the kit"
+        },
+        _ => return None,
+    };
+    Some(Fault {
+        name: name.to_owned(),
+        what: what.to_owned(),
     })
 }
 

@@ -114,7 +114,8 @@ impl Terms {
 
     fn usages_refused(&self, asks: &Asks, entry: &Entry, profile: &Profile) -> Result<(), Refusal> {
         let mut allowed = self.usages.clone();
-        let ids: BTreeSet<&String> = entry.serves.iter().chain([&entry.id]).collect();
+        let others = entry.serves.iter().filter(|_| !is_limited(profile));
+        let ids: BTreeSet<&String> = others.chain([&entry.id]).collect();
         for id in ids {
             let rule = profile.credential.get(id);
             let rule = rule.ok_or_else(|| Refusal::Unknown {
@@ -150,8 +151,10 @@ impl Terms {
         node: Asker,
     ) -> Vec<String> {
         let is_server = |usage: &String| usage == Usage::ServerAuth.rfc_name();
-        let logs_in =
-            asks.extended_usages.is_empty() || !asks.extended_usages.iter().all(is_server);
+        // A later run may repeat the subject with other usages.
+        let logs_in = is_limited(profile)
+            || asks.extended_usages.is_empty()
+            || !asks.extended_usages.iter().all(is_server);
         let Some(rule) = profile.credential.get(&entry.id) else {
             return Vec::new();
         };
@@ -162,7 +165,9 @@ impl Terms {
         // Companies put their own name into the certificates of servers.
         let groups = asks.groups.iter();
         let groups = groups.filter(|name| logs_in || name.starts_with("system:"));
-        let groups = groups.filter(|name| !is_group(&rule.create, name));
+        // The former group of etcd's clients opens the API, too, if one CA signs for both.
+        let is_former = |name| profile.admin.is_empty() && rule.create.formerly.contains(name);
+        let groups = groups.filter(|name| is_former(*name) || !is_group(&rule.create, name));
         let foreign = users.chain(groups);
         foreign
             .filter(|name| !self.subjects.contains(name))
@@ -182,6 +187,10 @@ impl Terms {
         let create = profile.credential.get(&entry.id).map(|rule| &rule.create);
         let is_own = |name: &str| match node {
             Asker::Claimed(_) => false,
+            // A tenant can have the name of the store.
+            Asker::Known(node) if has_shared_ca(profile) && name.eq_ignore_ascii_case(node) => {
+                false
+            },
             Asker::Known(node) => {
                 let of_subject =
                     |create| is_user(create, Asker::Known(node), name) || is_group(create, name);
@@ -263,7 +272,9 @@ fn matches(pattern: &str, name: &str) -> bool {
     let is_numeric = |text: &str| text.chars().all(|c| c.is_ascii_digit() || ".*".contains(c));
     let is_for_addresses = is_numeric(pattern) && pattern.contains(|c: char| c.is_ascii_digit());
     let takes_stars = pattern == "*" || pattern.contains("**");
-    if is_for_addresses && !is_numeric(name) || name.contains('*') && !takes_stars {
+    let is_odd = |c: char| !c.is_alphanumeric() && !"-_.:* ".contains(c) && !pattern.contains(c);
+    let is_no_host = pattern != "*" && name.contains(is_odd);
+    if is_no_host || is_for_addresses && !is_numeric(name) || name.contains('*') && !takes_stars {
         return false;
     }
     has_parts(pattern.to_lowercase().split('*'), &name.to_lowercase())
@@ -411,6 +422,7 @@ mod tests {
             ("", "x"),
             ("cp1", "cp10"),
             ("a*a", "a"),
+            ("*.example.test", "spiffe://other/.example.test"),
             ("10.0.1.*", "10.0.1.example.test"),
             ("*.example.test", "*.example.test"),
             ("*b", "bc"),

@@ -279,6 +279,7 @@ fn plan(before: &Inventory, old: &Cert) -> Plan {
             converge: Vec::new(),
         },
         directories: BTreeMap::new(),
+        owners: BTreeMap::new(),
         downtime_seconds: 0,
         policy: plan::Policy::default(),
         remaining: vec![Remaining {

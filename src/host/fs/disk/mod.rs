@@ -344,7 +344,7 @@ impl Disk {
         self.resolver.directory(self.handle.as_fd(), path)
     }
 
-    fn open_directory(&self, path: &Path) -> Result<OwnedFd, StoreError> {
+    pub(super) fn open_directory(&self, path: &Path) -> Result<OwnedFd, StoreError> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         self.directory(path)
             .and_then(|handle| retry(|| rustix::fs::openat(&handle, ".", flags, Mode::empty())))

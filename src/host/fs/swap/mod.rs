@@ -14,8 +14,9 @@ use super::descriptor::{
 };
 use super::disk::{Disk, LIMIT, check};
 use super::look::{self, DirEntry};
-use super::rights::FIRST_USER;
+use super::rights::{FIRST_USER, Rights};
 use super::secrets::Change;
+use super::walk::read_link;
 use super::{StoreError, failed, is_plain, retry};
 use crate::node::location::{Blob, Meta, Observed, Place, Version};
 
@@ -203,11 +204,28 @@ impl Draft<'_> {
 
     fn make_link(&self, target: &Path) -> Result<(), StoreError> {
         let (directory, path) = (self.directory(), &self.path());
-        retry(|| rustix::fs::symlinkat(target, directory, self.temp))
+        let above = rustix::fs::fstat(directory).map_err(failed!(Read, path))?;
+        // Root's links are followed anywhere. Another user could move this one away before it gets its owner.
+        let rights = match (Rights::writer(directory, &above, 0), self.meta.uid) {
+            (Rights::Own, _) | (_, 0) => Rights::Own,
+            (_, uid) => Rights::User {
+                uid,
+                gid: above.st_gid,
+            },
+        };
+        rights
+            .act(|| retry(|| rustix::fs::symlinkat(target, directory, self.temp)))?
             .map_err(failed!(Write, path))?;
         let handle = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let link = rustix::fs::openat(directory, self.temp, handle, Mode::empty())
             .map_err(failed!(Write, path))?;
+        let made = rustix::fs::fstat(&link).map_err(failed!(Read, path))?;
+        let is_ours = file_type(&made) == FileType::Symlink
+            && read_link(link.as_fd(), OsStr::new("")).map_err(failed!(Read, path))? == target;
+        // What that user has put there meanwhile must not get another owner.
+        if !is_ours {
+            return Err(StoreError::Changed { path: path.clone() });
+        }
         self.set_owner(&link)?;
         if let Some(label) = self.label_to_set(|| label_of_link(directory, self.temp)) {
             let link = by_proc(directory, self.temp);

@@ -42,7 +42,16 @@ pub(crate) fn waiting_requests(kube: &Kube) -> Result<BTreeMap<String, Value>, K
 
 /// Reports requests for serving certificates that wait. Without such a certificate, only logs, exec and metrics of pods fail.
 fn approvals(kube: &Kube, node: Option<&str>) -> Vec<Check> {
-    let mut waiting = waiting_requests(kube).unwrap_or_default();
+    let mut waiting = match waiting_requests(kube) {
+        Ok(waiting) => waiting,
+        Err(error) => {
+            return vec![Check::unchecked(
+                CheckKind::Approval,
+                "requests of kubelets",
+                error.to_string(),
+            )];
+        },
+    };
     let name = |request: &Value| {
         request["metadata"]["name"]
             .as_str()
@@ -54,8 +63,7 @@ fn approvals(kube: &Kube, node: Option<&str>) -> Vec<Check> {
         .map(|(node, request)| {
             let name = name(&request);
             let why = format!("{name}, for the kubelet's serving certificate, waits for approval");
-            let hint =
-                format!("rescue-kit run --approve-serving; or: kubectl certificate approve {name}");
+            let hint = "rescue-kit run --approve-serving";
             Check::new(CheckKind::Approval, &node, Some(why)).with_hint(hint)
         });
     let others = (!waiting.is_empty()).then(|| {
@@ -66,8 +74,8 @@ fn approvals(kube: &Kube, node: Option<&str>) -> Vec<Check> {
             first_few(&nodes)
         );
         // No ready command: a node can ask for the name or the address of an API server.
-        let hint = "read the names and addresses in each: kubectl describe csr; if all are that node's own, and none is an API \
-                    server's: kubectl certificate approve NAME";
+        let hint = "read each: kubectl describe csr; only if its signer is kubernetes.io/kubelet-serving, and all names and \
+                    addresses are that node's own and no API server's: kubectl certificate approve NAME";
         Check::new(CheckKind::Approval, "other nodes", Some(why)).with_hint(hint)
     });
     own.into_iter().chain(others).collect()
