@@ -250,7 +250,7 @@ fn pack(context: &Context, name: Option<&str>, sign_key: Option<&Path>) -> Resul
 }
 
 fn export(context: &Context, format: LedgerFormat) -> Result<Exit, Failure> {
-    let entries = read_ledger(&context.target()?)?;
+    let entries = read_ledger(&context.target_for_runs()?)?;
     document(&match format {
         LedgerFormat::Csv => ledger::csv(&entries),
         LedgerFormat::Json => format!("{}\n", to_json(&entries)),

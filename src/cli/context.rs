@@ -109,8 +109,14 @@ impl<'a> Context<'a> {
 
     /// Opens the target. Only root may open the running node.
     pub(super) fn target(&self) -> Result<Target, Failure> {
-        let choice = config::choice(self.global)?;
-        let target = Target::open(&choice)?;
+        Self::permitted(Target::open(&config::choice(self.global)?)?)
+    }
+
+    pub(super) fn target_for_runs(&self) -> Result<Target, Failure> {
+        Self::permitted(Target::for_runs(&config::choice(self.global)?)?)
+    }
+
+    fn permitted(target: Target) -> Result<Target, Failure> {
         if target.disk.is_live() && !rustix::process::geteuid().is_root() {
             let text = "only root can read and replace this node's keys";
             let hint = "run as root, or name a copy: --root DIR";

@@ -88,6 +88,12 @@ fn files(binary: Option<&Path>) -> Result<Vec<File>, Failure> {
     binary.map_or(Ok(()), config::refuse_changeable)?;
     let binary = config::bounded(binary.unwrap_or_else(|| Path::new(RUNNING)), LARGEST)?;
     let mut files = vec![File::program(BINARY, binary)];
+    files.extend(pages()?);
+    Ok(files)
+}
+
+fn pages() -> Result<Vec<File>, Failure> {
+    let mut files = Vec::new();
     for (shell, name) in [
         (Shell::Bash, "rescue-kit.bash"),
         (Shell::Fish, "rescue-kit.fish"),
@@ -141,7 +147,7 @@ fn verify(
 ) -> Result<Exit, Failure> {
     let directory = directory.map_or_else(own_directory, |named| Ok(named.to_path_buf()))?;
     let signer = signer.map(public_key).transpose()?;
-    let mut own = files(None)?;
+    let mut own = pages()?;
     own.extend(kit::contents());
     let verified = verify::verify(&directory, signer.as_deref(), context.binary(), &own)?;
     if context.json() {

@@ -51,7 +51,8 @@ use crate::report::hint::hint;
 use crate::report::text::labelled;
 
 use args::{
-    Arguments, Audit, BackupCommand, Command, Csr, Kit, KubeconfigCommand, Output, Runs, SaCommand,
+    Arguments, Audit, BackupCommand, CaCommand, CaRotate, Command, Csr, Kit, KubeconfigCommand,
+    Output, Runs, SaCommand,
 };
 use context::Context;
 
@@ -193,6 +194,20 @@ fn writes_journal(arguments: &Arguments) -> bool {
                 | Command::Completions { .. }
                 | Command::Kit(Kit::Build(_))
                 | Command::Handover(_)
+                | Command::Backup(
+                    BackupCommand::Create { .. }
+                        | BackupCommand::List
+                        | BackupCommand::Verify { .. }
+                )
+                | Command::Kubeconfig(KubeconfigCommand::List { .. })
+                | Command::Ca(
+                    CaCommand::Export { .. }
+                        | CaCommand::Init(_)
+                        | CaCommand::Bundle(_)
+                        | CaCommand::Rotate {
+                            phase: None | Some(CaRotate::Begin(_))
+                        }
+                )
                 | Command::Csr(Csr::Generate { .. } | Csr::Sign(_))
         )
     )
@@ -203,8 +218,10 @@ fn only_reads(arguments: &Arguments) -> bool {
     let is_reader = matches!(
         arguments.command,
         Some(
-            Command::Inspect { .. }
-                | Command::Plan { out: None, .. }
+            Command::Inspect {
+                metrics_to: None,
+                ..
+            } | Command::Plan { out: None, .. }
                 | Command::Verify { .. }
                 | Command::Runs(Runs::List)
                 | Command::Audit(

@@ -27,11 +27,16 @@ pub(super) fn profile(context: &Context, command: &ProfileCommand) -> Result<Exi
 fn list(context: &Context) -> Result<Exit, Failure> {
     let mut rows = Vec::new();
     for name in builtin::names() {
-        let profile = target::named(&ProfileChoice::Named(name.to_owned()))?;
-        rows.push(json!({ "name": name, "title": profile.title, "certificates": profile.credential.len() }));
-        if !context.json() {
+        if context.json() {
+            let profile = target::named(&ProfileChoice::Named(name.to_owned()))?;
+            rows.push(json!({ "name": name, "title": profile.title, "certificates": profile.credential.len() }));
+        } else {
             let label = format!("{name:<21}");
-            stdout(&labelled(&label, &label, &profile.title));
+            stdout(&labelled(
+                &label,
+                &label,
+                builtin::title(name).unwrap_or_default(),
+            ));
         }
     }
     if context.json() {

@@ -13,7 +13,10 @@ use crate::ops::csr;
 use crate::ops::runs;
 
 pub(super) fn runs(context: &Context, command: &Runs) -> Result<Exit, Failure> {
-    let target = context.target()?;
+    let target = match command {
+        Runs::List => context.target_for_runs()?,
+        _ => context.target()?,
+    };
     match command {
         Runs::List => {
             let runs = runs::summaries(&target)?;

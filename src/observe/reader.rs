@@ -169,6 +169,9 @@ impl<'a> Reader<'a> {
 
     /// The entries of a directory whose names are UTF-8; certificate files have no other names.
     pub(super) fn list(&self, dir: &Path) -> Result<Vec<(String, Kind)>, StoreError> {
+        if matches!(self.disk.kind(dir), Ok(Observed::Absent)) {
+            return Ok(Vec::new());
+        }
         // With the rights of the user who can change the path: it may lead to a directory that is closed to him.
         let rights = self.disk.rights_at(dir, 0)?;
         // Searches skip directories that cannot be listed, and those of users if this process may not take their rights.

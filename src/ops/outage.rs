@@ -72,6 +72,9 @@ pub fn of_rollback(
     inventory: &Inventory,
     profile: &Profile,
 ) -> Result<Option<Outage>, RunError> {
+    if inventory.live.is_none() {
+        return Ok(None);
+    }
     Ok(of_files(inventory, profile, &returning(run, disk)?))
 }
 

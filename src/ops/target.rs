@@ -115,18 +115,22 @@ fn listed(found: &[String]) -> String {
 
 impl Target {
     pub fn open(choice: &Choice) -> Result<Self, TargetError> {
+        let mut target = Self::for_runs(choice)?;
+        let is_there =
+            |path: &str| !matches!(target.disk.kind(Path::new(path)), Ok(Observed::Absent));
+        let profile = target.profile.on_node(is_there);
+        target.profile = observe::complete(&target.disk, profile, &target.look.known)?;
+        Ok(target)
+    }
+
+    /// As [`Target::open`], to read the state directory only: the profile lacks what the node's configuration adds.
+    pub fn for_runs(choice: &Choice) -> Result<Self, TargetError> {
         let (disk, profile, own_runs) = if let Some(cluster) = &choice.cluster {
             in_cluster(cluster, choice.profile.as_ref())?
         } else {
             let (disk, profile) = below_root(choice)?;
             (disk, profile, PathBuf::new())
         };
-        let is_there = |path: &str| {
-            let kind = disk.kind(Path::new(path));
-            !matches!(kind, Ok(Observed::Absent))
-        };
-        let known = KnownFlags::default();
-        let profile = observe::complete(&disk, profile.on_node(is_there), &known)?;
         let host = Path::new("/");
         let state = if choice.state_dir.is_absolute() {
             Disk::open(host)?
@@ -148,7 +152,7 @@ impl Target {
             state_dir,
             search: true,
             depth: Depth::Running,
-            known,
+            known: KnownFlags::default(),
         };
         Ok(Self {
             disk,
@@ -164,7 +168,12 @@ impl Target {
         if self.disk.is_in_cluster() {
             return self.state.run_dir(&self.look.state_dir, true)?.lock();
         }
-        self.disk.lock(&self.profile.anchor)
+        let anchor = &self.profile.anchor;
+        match anchor.parent() {
+            // A restore creates it again.
+            Some(above) if self.disk.real_path(anchor)?.is_none() => self.disk.lock(above),
+            _ => self.disk.lock(anchor),
+        }
     }
 
     /// Reads all files that the profile names; with `search` also other certificates in its directories.
@@ -352,23 +361,31 @@ pub fn detect(disk: &Disk) -> Result<Option<Profile>, TargetError> {
 pub fn reasons(disk: &Disk, name: &str) -> Result<Result<Vec<String>, Mismatch>, TargetError> {
     let known = builtin::recognition(name);
     let profile = known.ok_or_else(|| TargetError::UnknownProfile(name.to_owned()))?;
-    let secrets = match profile.secrets {
-        Some(_) => Some(Disk::open_secrets(disk.root())?),
-        None => None,
-    };
+    let secrets = profile
+        .has_secrets
+        .then(|| Disk::open_secrets(disk.root()))
+        .transpose()?;
     let disk = secrets.as_ref().unwrap_or(disk);
-    let rule = &profile.detect;
-    let mut present = Vec::new();
-    for file in rule.all.iter().chain(&rule.any).chain(&rule.none) {
-        for place in unit_file::places(file) {
-            for path in disk.expand(&place)? {
-                if !matches!(disk.kind(&path)?, Observed::Absent) {
-                    present.push(file.as_str());
-                }
+    let mut failure = None;
+    let found = builtin::detected(&profile.detect, |file| {
+        is_present(disk, file).unwrap_or_else(|error| {
+            failure = Some(error);
+            false
+        })
+    });
+    failure.map_or(Ok(found), |error| Err(error.into()))
+}
+
+/// Whether a path, a pattern or the name of a unit matches a file.
+fn is_present(disk: &Disk, file: &str) -> Result<bool, StoreError> {
+    for place in unit_file::places(file) {
+        for path in disk.expand(&place)? {
+            if disk.kind(&path)? != Observed::Absent {
+                return Ok(true);
             }
         }
     }
-    Ok(builtin::detected(rule, |path| present.contains(&path)))
+    Ok(false)
 }
 
 pub fn named(choice: &ProfileChoice) -> Result<Profile, TargetError> {

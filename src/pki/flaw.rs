@@ -107,16 +107,17 @@ impl Cert {
         let mut known = BTreeSet::new();
         for extension in &all {
             let is_unknown = extension.is_critical && !extension.is_handled();
-            let id = oid::dotted(extension.id);
+            let id = || oid::dotted(extension.id);
             if !known.insert(extension.id) {
-                return Some(format!("has the extension {id} twice"));
+                return Some(format!("has the extension {} twice", id()));
             }
             if extension.is_malformed() {
-                return Some(format!("has the malformed extension {id}"));
+                return Some(format!("has the malformed extension {}", id()));
             }
             if is_unknown {
                 return Some(format!(
-                    "has the critical extension {id}, which Kubernetes does not know"
+                    "has the critical extension {}, which Kubernetes does not know",
+                    id()
                 ));
             }
         }

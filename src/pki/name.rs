@@ -190,6 +190,9 @@ impl Serialize for Name {
 /// bidirectional controls, invisible characters, and blanks after a blank, with which a name could reach the next line and look like a
 /// message there. Use it for all text from files.
 pub fn printable(text: &str) -> String {
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) && !text.contains("  ") {
+        return text.to_owned();
+    }
     let mut last = 'a';
     let shown = text.chars().map(|c| {
         let is_padding = (last, c) == (' ', ' ');

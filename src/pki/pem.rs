@@ -65,7 +65,9 @@ pub fn blocks(text: &[u8]) -> Result<Vec<Block>, PemError> {
 /// `Decode`), and the label of a certificate must be `CERTIFICATE`. It ignores CA certificates with headers (`CertPool`).
 pub fn is_read_by_go(text: &[u8]) -> bool {
     let has = |line: &[u8], part: &[u8]| line.windows(part.len()).any(|window| window == part);
-    let begins = |line: &&[u8]| has(line, b"-----BEGIN ") || has(line, b"-----END ");
+    let begins = |line: &&[u8]| {
+        line.contains(&b'-') && (has(line, b"-----BEGIN ") || has(line, b"-----END "))
+    };
     let is_plain = |line: &[u8]| {
         let label = line
             .strip_prefix(b"-----")

@@ -99,7 +99,7 @@ pub fn pack(entries: &[Entry], at: Utc, out: &mut dyn Write) -> Result<(), Archi
     sorted.sort_by(|a, b| a.name.cmp(&b.name));
     check(entries)?;
     let gzip = GzBuilder::new().mtime(0).operating_system(OS_UNKNOWN);
-    let mut builder = Builder::new(gzip.write(out, Compression::new(6)));
+    let mut builder = Builder::new(gzip.write(out, Compression::new(2)));
     let write = || {
         for entry in sorted {
             append(&mut builder, entry, at)?;

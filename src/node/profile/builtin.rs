@@ -1,8 +1,5 @@
 //! The built-in profiles, and how the profile of a node is detected.
 
-use serde::Deserialize;
-use serde::de::IgnoredAny;
-
 use crate::node::profile::{Detect, OneOrMany, Profile, ProfileError};
 
 macro_rules! texts {
@@ -73,21 +70,35 @@ pub fn load(text: &str) -> Result<Profile, ProfileError> {
 }
 
 /// The part of a profile by which a node's layout is detected. Every command reads it of most profiles, so it does not read the rest.
-#[derive(Deserialize)]
 pub struct Recognition {
     /// Not inherited.
     pub detect: Detect,
-    /// Present if the files are Secrets.
-    pub secrets: Option<IgnoredAny>,
+    pub has_secrets: bool,
 }
 
 /// How a built-in profile is detected.
 pub fn recognition(name: &str) -> Option<Recognition> {
-    text(name).and_then(|text| toml::from_str(text).ok())
+    let (_, rest) = text(name)?.split_once("\n[detect]\n")?;
+    let (table, next) = rest.split_once("\n[").unwrap_or((rest, ""));
+    Some(Recognition {
+        detect: toml::from_str(table).ok()?,
+        has_secrets: next.starts_with("secrets]"),
+    })
+}
+
+/// The title of a built-in profile.
+pub fn title(name: &str) -> Option<&'static str> {
+    let line = text(name)?
+        .lines()
+        .find(|line| line.starts_with("title "))?;
+    line.split('"').nth(1)
 }
 
 /// Whether a node has this layout. Returns the reasons. `exists` tells whether a path exists.
-pub fn detected(rule: &Detect, exists: impl Fn(&str) -> bool) -> Result<Vec<String>, Mismatch> {
+pub fn detected(
+    rule: &Detect,
+    mut exists: impl FnMut(&str) -> bool,
+) -> Result<Vec<String>, Mismatch> {
     let mut reasons = Vec::new();
     for path in &rule.all {
         if !exists(path) {
@@ -120,8 +131,9 @@ mod tests {
             let profile = load(text(name).unwrap()).unwrap();
             assert_eq!(profile.name, name);
             let own = recognition(name).unwrap();
-            assert_eq!(own.detect.all, profile.detect.all);
-            assert_eq!(own.secrets.is_some(), profile.secrets.is_some(), "{name}");
+            assert_eq!(format!("{:?}", own.detect), format!("{:?}", profile.detect));
+            assert_eq!(title(name), Some(profile.title.as_str()));
+            assert_eq!(own.has_secrets, profile.secrets.is_some(), "{name}");
             assert_eq!(
                 profile.defects(&template::names()),
                 Vec::<String>::new(),

@@ -123,6 +123,13 @@ pub(super) fn hex(digits: &str) -> Html {
 
 /// Changes `PRIVATE KEY` to lower case: auditors search reports for it, and error messages may quote it.
 fn escaped(text: &str) -> String {
+    // Most texts are numbers, dates and names of classes.
+    if text
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-'..=b':'))
+    {
+        return text.to_owned();
+    }
     let text = printable(&text.replace(['\n', '\r', '\t'], " "));
     let mut out = String::with_capacity(text.len());
     for c in text.replace("PRIVATE KEY", "private key").chars() {
