@@ -324,7 +324,7 @@ fn a_link_of_etcds_account_changes_no_other_certificate_and_blocks_no_backup() {
     assert_eq!(node.snapshot(), before);
     node.run(&["backup", "create"])
         .exits(0)
-        .prints("odd: is a link to a name that");
+        .prints("odd: is a link that another account can change");
 }
 
 /// He could move it away in that moment, and root's links are followed anywhere.
@@ -332,6 +332,8 @@ fn a_link_of_etcds_account_changes_no_other_certificate_and_blocks_no_backup() {
 fn a_restored_link_of_etcds_account_is_never_roots() {
     let node = Node::real("kubespray", "fresh");
     as_etcd(&node, "ln -s /etc up");
+    // A backup has only the links of root and of the owner of this directory.
+    std::os::unix::fs::chown(node.path("/etc/kubernetes"), Some(998), None).unwrap();
     let made = node.json(&["backup", "create"]);
     as_etcd(&node, "rm up");
     let (root, backup) = (text(&node.root), made["backup"]["path"].as_str().unwrap());
@@ -367,8 +369,8 @@ fn etcds_account_chooses_neither_its_ca_nor_its_names() {
     let node = prepared(
         "cat ../ca.crt >ca.crt; rm ca.key; cat ../apiserver.crt >server.crt; chown -R 998 .",
     );
-    crate::means::refused(&node, &["run", "--yes"], 5, "has no private key");
-    let node = prepared("cat ../apiserver.crt >server.crt; chown 998 server.*");
+    crate::means::refused(&node, &["run", "--yes"], 5, "has its key elsewhere");
+    let node = prepared("cat ../apiserver.crt >server.crt; chgrp 998 server.*; chmod 660 server.*");
     node.run(&["run", "--yes"]).exits(0);
     let cert = crate::means::x509(
         &node.path("/etc/kubernetes/pki/etcd/server.crt"),
@@ -395,4 +397,40 @@ fn a_restored_directory_has_its_owner_and_mode() {
     ])
     .exits(0);
     assert_eq!(owners(), before);
+}
+
+#[test]
+fn a_restore_does_not_write_where_a_link_of_etcds_account_leads_later() {
+    let node = kubespray("mkdir -m 1777 -p tmp; mkdir etc/closed; echo kept >etc/closed/file");
+    as_etcd(
+        &node,
+        "mkdir -p a/b etc/closed; echo his >etc/closed/file
+        ln -s /etc/ssl/etcd/ssl/a/b ../../../../tmp/a; ln -s /tmp/a/../../etc/closed z",
+    );
+    let made = node.json(&["backup", "create"]);
+    as_etcd(&node, "rm ../../../../tmp/a; mkdir ../../../../tmp/a");
+    let backup = made["backup"]["path"].as_str().unwrap();
+    node.run(&["backup", "restore", backup, "--yes"]).exits(0);
+    assert_eq!(node.read("/etc/closed/file"), b"kept\n");
+}
+
+#[test]
+fn a_rotation_of_etcds_ca_changes_no_file_whose_certificate_its_account_has_copied() {
+    let node = Node::real("kubespray", "fresh");
+    let new = text(&node.root.with_file_name("new"));
+    node.run(&["ca", "rotate", "begin", "etcd-ca", "--out", &new, "--yes"])
+        .exits(0);
+    let turn = |phase| node.run(&["ca", "rotate", phase, "--from", &new, "--yes"]);
+    turn("trust").exits(0);
+    turn("sign").exits(0);
+    let file = "/etc/kubernetes/ssl/apiserver-kubelet-client.crt";
+    as_etcd(
+        &node,
+        &format!(
+            "(cat ../../../..{file}; openssl x509 -in ca.pem) >both; mv both ca.pem; rm ca-key.pem"
+        ),
+    );
+    let before = node.read(file);
+    turn("drop");
+    assert_eq!(node.read(file), before);
 }

@@ -33,6 +33,7 @@
         content: did not answer
         dest: "{{ rescue_kit_results }}/{{ inventory_hostname }}.json"
         mode: "0600"
+      when: "'inventory_hostname' not in ansible_facts"
       delegate_to: localhost
       become: false
 
@@ -50,5 +51,6 @@
         content: "{{ rescue_kit_seen.result | default(rescue_kit_seen.msg) }}"
         dest: "{{ rescue_kit_results }}/{{ inventory_hostname }}.json"
         mode: "0600"
+      when: "'inventory_hostname' not in ansible_facts"
       delegate_to: localhost
       become: false

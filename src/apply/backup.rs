@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::host::archive::{self, ArchiveError};
-use crate::host::fs::{Disk, RunDir, StoreError};
+use crate::host::fs::{Disk, Rights, RunDir, StoreError};
 use crate::node::inventory::{Inventory, Node};
 use crate::node::kubeconfig::Kubeconfig;
 use crate::node::location::{Blob, Kind, Observed, Place, Version};
@@ -89,7 +89,7 @@ impl Backup {
         inventory: &Inventory,
         keys: AuthorityKeys,
     ) -> Result<Self, BackupError> {
-        let owner = inventory.owner.map_or(0, |(uid, _)| uid);
+        let owner = disk.owner_of_layout(&profile.anchor)?;
         let mut collector = Collector::new(disk, owner);
         for place in inventory.objects.keys() {
             collector.add(place)?;
@@ -319,6 +319,13 @@ impl<'a> Collector<'a> {
                     self.files.insert(entry_name(place), bytes);
                 }
                 self.entries.insert(place.clone(), version);
+                let above = path
+                    .ancestors()
+                    .skip(1)
+                    .filter(|above| above.parent().is_some());
+                for directory in above {
+                    self.note_directory(directory)?;
+                }
             },
         }
         Ok(())
@@ -381,6 +388,12 @@ impl<'a> Collector<'a> {
             Observed::Present(Kind::File) => self.add(&Place::File(path.to_path_buf())),
             Observed::Present(Kind::Directory | Kind::Link) if self.leaves_out(path)? => Ok(()),
             Observed::Present(Kind::Directory) => self.add_directory(path, depth),
+            // A restore writes to the target of a link, and that target may be another place by then.
+            Observed::Present(Kind::Link) if self.is_among_others(path)? => {
+                let why = "is a link that another account can change".to_owned();
+                self.left_out.insert(path.display().to_string(), why);
+                Ok(())
+            },
             Observed::Present(Kind::Link) => {
                 self.add(&Place::Entry(path.to_path_buf()))?;
                 match self.disk.real_path(path)? {
@@ -395,12 +408,18 @@ impl<'a> Collector<'a> {
         }
     }
 
-    fn add_directory(&mut self, directory: &Path, depth: u8) -> Result<(), BackupError> {
-        let Some(depth) = depth.checked_sub(1) else {
-            let why = "the directories are nested too deeply".to_owned();
-            self.left_out.insert(directory.display().to_string(), why);
+    fn is_among_others(&self, path: &Path) -> Result<bool, StoreError> {
+        Ok(self
+            .disk
+            .rights_at(path.parent().unwrap_or(path), self.owner)?
+            != Rights::Own)
+    }
+
+    /// Records mode and owner, for a restore that has to create the directory.
+    fn note_directory(&mut self, directory: &Path) -> Result<(), StoreError> {
+        if self.directories.contains_key(&*directory.to_string_lossy()) {
             return Ok(());
-        };
+        }
         // The mode of a link says nothing.
         let real = self
             .disk
@@ -413,6 +432,16 @@ impl<'a> Collector<'a> {
             }
             self.directories.insert(name, meta.mode);
         }
+        Ok(())
+    }
+
+    fn add_directory(&mut self, directory: &Path, depth: u8) -> Result<(), BackupError> {
+        let Some(depth) = depth.checked_sub(1) else {
+            let why = "the directories are nested too deeply".to_owned();
+            self.left_out.insert(directory.display().to_string(), why);
+            return Ok(());
+        };
+        self.note_directory(directory)?;
         for (name, _) in self.disk.list(directory)? {
             self.add_path(&directory.join(name), depth)?;
         }

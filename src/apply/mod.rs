@@ -633,6 +633,10 @@ fn put_directories_back(run: &Run, context: &ApplyContext) -> Result<(), ApplyEr
         }
     }
     for (directory, (atime, mtime)) in &begin.directories {
+        // Another account may have removed or renamed a directory of its own.
+        if context.disk.directory_times(directory.as_ref())?.is_none() {
+            continue;
+        }
         context
             .disk
             .set_directory_times(directory.as_ref(), *atime, *mtime)?;

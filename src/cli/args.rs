@@ -410,7 +410,7 @@ pub enum KeyChoice {
 #[derive(Args, Clone, Debug, Default)]
 pub struct ApprovalArgs {
     /// Digest of the file, as printed when it was made; not needed for a file that this node made
-    #[arg(long, value_name = "DIGEST", value_parser = digest)]
+    #[arg(long, value_name = "DIGEST", value_parser = digest, env = "RESCUE_KIT_SHA256")]
     pub sha256: Option<Digest>,
     /// Refuse the file unless one of these people signed it (see ssh-keygen(1)): a plan with `ssh-keygen -Y sign -n rescue-kit`, a
     /// backup with `-n rescue-kit-backup`
@@ -699,7 +699,7 @@ pub struct Sign {
     #[arg(long, conflicts_with = "node")]
     pub many: bool,
     /// Digests that `csr generate` printed, in the order of --node; refuses all other folders, because a stick can be changed on its way
-    #[arg(long, value_name = "DIGEST", value_delimiter = ',', value_parser = digest)]
+    #[arg(long, value_name = "DIGEST", value_delimiter = ',', value_parser = digest, env = "RESCUE_KIT_SHA256")]
     pub sha256: Vec<Digest>,
     /// CA certificate; intermediate CAs above it may follow in the same file
     #[arg(long, value_name = "FILE", env = "RESCUE_KIT_CA_CERT")]
@@ -770,7 +770,7 @@ pub enum Audit {
         /// Audit tarball
         tarball: PathBuf,
         /// Public key (PEM) of the expected signer
-        #[arg(long, value_name = "FILE")]
+        #[arg(long, value_name = "FILE", env = "RESCUE_KIT_SIGNER")]
         signer: Option<PathBuf>,
     },
     /// Print the report of a run as HTML

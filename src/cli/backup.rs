@@ -64,6 +64,12 @@ pub(super) fn backup(context: &Context, command: &BackupCommand) -> Result<Exit,
 fn create(context: &Context, to: Option<&Path>, args: &CopyArgs) -> Result<Exit, Failure> {
     preview::refuse(context, "`backup create` writes a new file")?;
     let target = context.target()?;
+    if args.passphrase_file.is_some() && args.encrypt_to.is_none() {
+        return Err(Failure::usage(
+            "--passphrase-file alone encrypts nothing",
+            "--encrypt-to passphrase",
+        ));
+    }
     let readers = secret::readers(context, args)?;
     let to = secret::elsewhere(to, readers.as_ref())?;
     let _lock = target.lock()?;
@@ -93,7 +99,7 @@ fn create(context: &Context, to: Option<&Path>, args: &CopyArgs) -> Result<Exit,
 }
 
 fn list(context: &Context) -> Result<Exit, Failure> {
-    let backups = restore::backups(&context.target()?)?;
+    let backups = restore::backups(&context.target_for_runs()?)?;
     if context.json() {
         let payload = json!({ "backups": backups });
         context.answer("backup", None, false, payload);
@@ -216,7 +222,7 @@ fn refuse_former_key(archive: &Path, id: Option<String>) -> Result<(), Failure> 
         return Ok(());
     };
     let text = format!(
-        "{} would bring back a key of {id} that this node no longer trusts",
+        "{} would undo the rotation of {id}, whose former key may have leaked",
         archive.display()
     );
     let hint = "if you mean that, type the digest that was printed when the backup was made: --sha256 DIGEST";

@@ -150,6 +150,9 @@ pub struct CredentialState {
     /// Why Kubernetes refuses the certificate although its names, dates and signature are right, as a predicate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flaw: Option<String>,
+    /// Another account can change the file, and neither the CA's signature nor the key shows that the certificate is its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_planted: bool,
     /// File names beside a versioned link that exist already.
     #[serde(default)]
     pub taken: Vec<String>,

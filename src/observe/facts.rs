@@ -20,13 +20,16 @@ use crate::observe::reader::Reader;
 /// The prefix of the facts about the programs of units: `program:UNIT`.
 pub(super) const PROGRAM: &str = "program:";
 
-/// Adds the flags of every component, and what else their configuration names.
-pub(super) fn from_components(
+/// The component that is read first, because it says where the manifests of the others are.
+pub(super) const KUBELET: &str = "kubelet";
+
+/// Adds the flags of every component but the kubelet, and what else their configuration names.
+pub(super) fn from_others(
     reader: &Reader,
     profile: &Profile,
     facts: &mut Facts,
 ) -> Result<(), StoreError> {
-    for id in profile.component.keys() {
+    for id in profile.component.keys().filter(|id| *id != KUBELET) {
         from_component(reader, profile, id, facts)?;
     }
     from_other_pods(reader, profile, facts)?;
@@ -314,10 +317,10 @@ const SECRET: [&str; 5] = ["token", "secret", "password", "passphrase", "access-
 
 /// Whether a flag has a secret itself, not the path of a file. Facts are in audits, which others read.
 fn is_secret(flag: &str, value: &str) -> bool {
-    let flag = flag.to_lowercase();
-    let is_named = SECRET.iter().any(|word| flag.contains(word));
-    let logs_in = value.contains("://") && value.contains('@') || value.contains("password=");
-    is_named && !value.starts_with('/') || logs_in
+    let is_named = |flag: String| SECRET.iter().any(|word| flag.contains(word));
+    let logs_in = value.contains('@') && value.contains("://")
+        || value.contains('=') && value.contains("password=");
+    logs_in || !value.starts_with('/') && is_named(flag.to_lowercase())
 }
 
 /// Flags that can be given several times. Of others, programs use the last one.

@@ -7,14 +7,15 @@ mod found;
 mod inputs;
 pub(crate) mod live;
 mod reader;
+mod writers;
 
 pub use live::Depth;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use crate::host::fs::StoreError;
 use crate::host::fs::disk::Disk;
-use crate::host::fs::{Rights, StoreError};
 use crate::host::systemd;
 use crate::node::facts::Facts;
 use crate::node::inventory::{
@@ -37,6 +38,7 @@ use crate::pki::utc::Utc;
 
 use reader::Reader;
 pub use reader::{KnownFlags, public_keys};
+use writers::Writers;
 
 /// What to observe, and the time to judge it by.
 #[derive(Clone, Debug)]
@@ -61,10 +63,9 @@ pub struct ObserveOptions {
 pub fn complete(disk: &Disk, profile: Profile, known: &KnownFlags) -> Result<Profile, StoreError> {
     let reader = Reader::new(disk, known);
     let mut facts = Facts::default();
-    facts::from_component(&reader, &profile, "kubelet", &mut facts)?;
+    facts::from_component(&reader, &profile, facts::KUBELET, &mut facts)?;
     let profile = profile.with_manifests_of(&facts);
-    let mut facts = Facts::default();
-    facts::from_components(&reader, &profile, &mut facts)?;
+    facts::from_others(&reader, &profile, &mut facts)?;
     Ok(profile.with_discovered(&facts))
 }
 
@@ -82,14 +83,27 @@ pub fn observe(
     let mut facts = Facts::default();
     facts::from_host(&reader, &mut facts)?;
     facts::from_secrets(&reader, profile, &mut facts)?;
-    facts::from_components(&reader, profile, &mut facts)?;
-    let mut authorities = authorities(&reader, profile, &facts)?;
+    facts::from_component(&reader, profile, facts::KUBELET, &mut facts)?;
+    facts::from_others(&reader, profile, &mut facts)?;
+    let owner = reader.owner(&profile.anchor)?;
+    let writers = Writers {
+        disk,
+        owner: disk.owner_of_layout(&profile.anchor)?,
+    };
+    let mut authorities = authorities(&reader, writers, profile, &facts)?;
     let mut credentials = credentials(&reader, profile, &facts)?;
-    copies(&reader, profile, &facts, &credentials, &mut authorities)?;
+    copies(
+        &reader,
+        writers,
+        profile,
+        &facts,
+        &credentials,
+        &mut authorities,
+    )?;
     facts::from_kubeconfigs(&credentials, &mut facts);
     facts::node_name(&credentials, &mut facts);
     for credential in credentials.iter_mut().filter(|one| one.signer.is_empty()) {
-        find_signer(credential, &authorities);
+        find_signer(credential, &authorities, writers);
     }
     for credential in &mut credentials {
         let signer = authorities.iter().find(|ca| ca.is(&credential.signer));
@@ -102,9 +116,10 @@ pub fn observe(
     share_names(&reader, &mut credentials)?;
     for credential in &mut credentials {
         (credential.signed, credential.anchor) = signed(credential, &authorities);
+        let ca = authorities.iter().find(|ca| ca.id == credential.signer);
+        credential.may_be_planted = ca.is_some_and(|ca| writers.may_be_planted(credential, ca));
     }
     let key_pairs = key_pairs(&reader, profile, &facts)?;
-    let owner = reader.owner(&profile.anchor)?;
     let node = Node {
         name: facts.first("fact:node-name").cloned(),
         id: identity(&reader, &facts, &authorities)?,
@@ -148,6 +163,7 @@ pub fn observe(
 
 fn authorities(
     reader: &Reader,
+    writers: Writers,
     profile: &Profile,
     facts: &Facts,
 ) -> Result<Vec<AuthorityState>, StoreError> {
@@ -179,10 +195,14 @@ fn authorities(
             keys: Vec::new(),
             aliases: Vec::new(),
         };
-        match all.iter_mut().find(|known| is_one(reader, known, &state)) {
+        match all.iter_mut().find(|known| is_one(writers, known, &state)) {
             Some(known) => known.aliases.push(state.id),
             None => all.push(state),
         }
+    }
+    for ca in &mut all {
+        // No hint may ask for a key in a place that another account has prepared.
+        ca.external = ca.external || ca.key == Observed::Absent && writers.has_other(&ca.key_path);
     }
     Ok(all)
 }
@@ -190,6 +210,7 @@ fn authorities(
 /// Finds further copies of the CA certificates in the files that flags, kubeconfigs and the profile name.
 fn copies(
     reader: &Reader,
+    writers: Writers,
     profile: &Profile,
     facts: &Facts,
     credentials: &[CredentialState],
@@ -234,6 +255,7 @@ fn copies(
             authority
                 .cert()
                 .is_some_and(|own| certs.iter().any(|cert| cert.der == own.der))
+                && writers.may_claim(authority, &path)
         };
         for authority in authorities.iter_mut().filter(holds) {
             authority.copies.push(path.clone());
@@ -279,7 +301,7 @@ fn copies(
 }
 
 /// Whether two CAs of the profile are the same: they use one file, or the second is a copy without a key.
-fn is_one(reader: &Reader, known: &AuthorityState, other: &AuthorityState) -> bool {
+fn is_one(writers: Writers, known: &AuthorityState, other: &AuthorityState) -> bool {
     if known.external != other.external {
         return false;
     }
@@ -290,17 +312,8 @@ fn is_one(reader: &Reader, known: &AuthorityState, other: &AuthorityState) -> bo
     known.cert_path == other.cert_path
         || (copy
             && other.key == Observed::Absent
-            && may_name(reader, &other.cert_path, &known.cert_path))
-}
-
-/// Whether only root and those who can change the certificate of a CA can change its copy. Everybody can read that certificate, so with a
-/// copy, the account of etcd could choose the CA that signs for it.
-fn may_name(reader: &Reader, copy: &Path, original: &Path) -> bool {
-    let owner = |path| reader.as_read(path).map_or(0, |(uid, _)| uid);
-    let rights = |path| reader.rights_at(path, owner(original)).ok();
-    [0, owner(original)].contains(&owner(copy))
-        && rights(copy)
-            .is_some_and(|of_copy| of_copy == Rights::Own || Some(of_copy) == rights(original))
+            && writers.decides(&other.cert_path, &known.cert_path)
+            && writers.may_claim(known, &other.cert_path))
 }
 
 /// Merges the required names of credentials that share one certificate file.
@@ -423,6 +436,7 @@ fn blank(id: &str, rule: &Credential) -> CredentialState {
         kubeconfig: None,
         shares: None,
         flaw: None,
+        may_be_planted: false,
         taken: Vec::new(),
         optional: rule.optional,
         external: rule.external,
@@ -612,13 +626,16 @@ fn wanted(names: &mut Vec<WantedName>, value: &str, why: &str) {
 }
 
 /// Names the CA of a credential that flags name: one of this node, or else the issuer, which has to renew it.
-fn find_signer(credential: &mut CredentialState, authorities: &[AuthorityState]) {
+fn find_signer(credential: &mut CredentialState, authorities: &[AuthorityState], writers: Writers) {
     let own = authorities.iter().find(|authority| {
         let tried = CredentialState {
             signer: authority.id.clone(),
             ..credential.clone()
         };
-        signed(&tried, authorities).0 == Observed::Present(true)
+        let key = authority.key.present().map(|key| key.public);
+        let (_, anchor) = signed(&tried, authorities);
+        anchor.is_some()
+            && (anchor == key || writers.decides(&authority.cert_path, credential.path()))
     });
     credential.external = own.is_none();
     credential.signer = match (own, credential.cert()) {

@@ -139,9 +139,8 @@ fn refuse_full_disk(target: &Target, own: &Path, files: &[PathBuf]) -> Result<()
     let mut needed = HEADROOM;
     for path in files {
         let file = open(target, path)?;
-        needed += file
-            .and_then(|file| file.metadata().ok())
-            .map_or(0, |meta| meta.len());
+        let meta = file.and_then(|file| file.metadata().ok());
+        needed = needed.saturating_add(meta.map_or(0, |meta| meta.len()));
     }
     let free = target.state.free_bytes(own)?;
     if free > needed {
@@ -177,12 +176,33 @@ fn pack(target: &Target, files: &[PathBuf], to: &mut dyn Write) -> Result<(), Co
     let mut archive = tar::Builder::new(to);
     for path in files {
         // etcd deletes old files of its log at any time.
-        if let Some(mut file) = open(target, path)? {
-            archive.append_file(path.strip_prefix("/").unwrap_or(path), &mut file)?;
+        if let Some(file) = open(target, path)? {
+            let mut header = tar::Header::new_gnu();
+            header.set_metadata(&file.metadata()?);
+            append(&mut archive, header, path, file)?;
         }
     }
     archive.into_inner()?.flush()?;
     Ok(())
+}
+
+/// Appends as many bytes as the header says. tar would take the further bytes of a growing file for other files.
+fn append(
+    archive: &mut tar::Builder<impl Write>,
+    mut header: tar::Header,
+    path: &Path,
+    file: impl Read,
+) -> io::Result<()> {
+    let mut content = file.take(header.size()?);
+    archive.append_data(
+        &mut header,
+        path.strip_prefix("/").unwrap_or(path),
+        &mut content,
+    )?;
+    match content.limit() {
+        0 => Ok(()),
+        _ => Err(io::ErrorKind::UnexpectedEof.into()),
+    }
 }
 
 /// Writes a copy of any size and proves that it can be read.
@@ -271,6 +291,24 @@ fn failed(path: &Path, source: CopyError) -> RescueError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_that_changes_its_size_adds_nothing_to_the_archive() {
+        let packed = |length| {
+            let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+            header.set_size(512);
+            append(
+                &mut archive,
+                header,
+                Path::new("/db"),
+                io::repeat(1).take(length),
+            )
+            .ok()?;
+            archive.into_inner().ok()
+        };
+        assert_eq!(packed(2048).unwrap(), packed(512).unwrap());
+        assert_eq!(packed(100), None);
+    }
 
     #[test]
     fn an_endless_file_in_the_place_of_a_copy_is_not_read_to_its_end() {

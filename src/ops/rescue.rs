@@ -270,6 +270,9 @@ pub fn refuse_unfinished(target: &Target) -> Result<(), RescueError> {
 /// Refuses a rollback that would stop running components, because their old certificates have expired. `command` is the one that
 /// rolls back.
 pub fn refuse_outage(target: &Target, name: &str, command: &str) -> Result<(), RescueError> {
+    if !target.disk.is_live() {
+        return Ok(());
+    }
     let run = runs::open_run(target, name)?;
     let inventory = target.observe(false, Depth::Local)?;
     match outage::of_rollback(&run, &target.disk, &inventory, &target.profile)? {
@@ -402,10 +405,18 @@ pub fn roll_back_over(
     options: &RunOptions,
 ) -> Result<Done, RescueError> {
     // Files of the other process are replaced by now, so an error is no longer a refusal.
-    let stuck = |source| RescueError::Stuck {
-        run: name.to_owned(),
-        source,
-        remedy: Box::new(Remedy::RollBackOver(name.to_owned())),
+    let stuck = |source| {
+        let remedy = match &source {
+            ApplyError::Store(StoreError::Write { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
+                format!("create its directory, and repeat the command; or give the run up: rescue-kit runs abandon {name}").into()
+            },
+            _ => Remedy::RollBackOver(name.to_owned()),
+        };
+        RescueError::Stuck {
+            run: name.to_owned(),
+            source,
+            remedy: Box::new(remedy),
+        }
     };
     let mut run = runs::open_run(target, name)?;
     apply::overwrite(&mut run, &target.disk).map_err(|error| match run.records().last() {

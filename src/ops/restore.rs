@@ -6,7 +6,7 @@ use std::path::Path;
 use zeroize::Zeroizing;
 
 use crate::apply::backup::{self, AuthorityKeys, Backup};
-use crate::apply::journal;
+use crate::apply::journal::{self, RunEnd};
 use crate::apply::run_dir;
 use crate::host::fs::{Disk, RunDir, StoreError};
 use crate::node::inventory::{Inventory, Node};
@@ -254,8 +254,16 @@ fn steps(
     inventory: &Inventory,
     backup: &Backup,
 ) -> Result<Vec<Commit>, StoreError> {
-    let (disk, entries) = (&target.disk, &backup.manifest.entries);
-    let owner = inventory.owner.map_or(0, |(uid, _)| uid);
+    let (disk, mut entries) = (&target.disk, backup.manifest.entries.clone());
+    let owner = disk.owner_of_layout(&target.profile.anchor)?;
+    let then = backup
+        .manifest
+        .owners
+        .get(&*target.profile.anchor.to_string_lossy());
+    let trusted = [0, owner, then.map_or(0, |(uid, _)| *uid)];
+    // Earlier backups have the links of other accounts, whose targets can be any place by now.
+    entries.retain(|_, version| version.link.is_none() || trusted.contains(&version.meta.uid));
+    let entries = &entries;
     let (mut steps, mut planned) = (Vec::new(), BTreeSet::new());
     for (source, version) in entries {
         let Some(place) = &restored_at(source, entries) else {
@@ -321,19 +329,25 @@ pub fn undone_rotation(
     ) {
         return Ok(None);
     }
-    // The files may be lost now, so the node after its last run counts, too.
-    let last = runs::run_names(target)?.iter().rev().find_map(|name| {
-        let after = runs::open_run(target, name)
-            .ok()?
-            .dir
-            .read(run_dir::AFTER)
-            .ok()??;
-        serde_json::from_slice::<Inventory>(&after).ok()
+    // The node may still trust the former key, or have lost the files that would tell.
+    let rotated = runs::run_names(target)?.iter().find_map(|name| {
+        let run = runs::open_run(target, name).ok()?;
+        let is_later =
+            run.plan.at >= backup.manifest.at && journal::end(run.records()) == Some(RunEnd::Done);
+        rotated_by(&run.plan, inventory).filter(|_| is_later)
     });
-    let mut known = std::iter::once(inventory).chain(&last);
-    Ok(known
-        .find_map(|known| former_key(known, backup))
-        .map(str::to_owned))
+    Ok(former_key(inventory, backup).or(rotated).map(str::to_owned))
+}
+
+/// The id of a CA or key pair whose files a plan replaces, otherwise than by a renewal with the same key.
+fn rotated_by<'a>(plan: &Plan, inventory: &'a Inventory) -> Option<&'a str> {
+    let cas = inventory.authorities.iter().map(|ca| ca.id.as_str());
+    let mut ids = cas.chain(inventory.key_pairs.iter().map(|pair| pair.id.as_str()));
+    let Phases { stage, commit, .. } = &plan.phases;
+    ids.find(|id| {
+        commit.iter().any(|step| step.credential == *id)
+            && stage.iter().all(|step| step.credential != *id)
+    })
 }
 
 /// The id of a CA or key pair that has a key in the backup which the node does not trust.

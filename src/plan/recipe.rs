@@ -293,33 +293,14 @@ fn vouched(
     });
     // Where there is no administrator's credential, the names of other servers are worth something.
     let is_limited = inventory.scope == Scope::Files && profile.admin.is_empty()
-        || authority.is_some_and(|ca| {
-            ca.is_shared(inventory) || is_of_other_account(credential, ca, inventory)
-        });
-    if old.is_ca || is_limited && !is_signed {
+        || authority.is_some_and(|ca| ca.is_shared(inventory));
+    if old.is_ca || credential.may_be_planted || is_limited && !is_signed {
         Vouched::Nothing
     } else if is_signed || fits {
         Vouched::All
     } else {
         Vouched::Names
     }
-}
-
-/// Whether the file of a certificate belongs to an account that does not have the key of its CA.
-fn is_of_other_account(
-    credential: &CredentialState,
-    ca: &AuthorityState,
-    inventory: &Inventory,
-) -> bool {
-    let owner = |path| {
-        inventory
-            .version(path)
-            .map_or(0, |version| version.meta.uid)
-    };
-    let file = credential
-        .files()
-        .map_or_else(|| credential.path().as_path(), |(cert, _)| cert);
-    ![0, owner(&ca.key_path)].contains(&owner(file))
 }
 
 /// Refuses new names that only the configuration in a copied tree asks for, unless the CA is etcd's own. With the name of the API

@@ -7,7 +7,7 @@ use crate::pki::name::printable;
 use crate::report::text::WIDTH;
 
 /// The programs with which the commands in hints begin.
-const PROGRAMS: [&str; 23] = [
+const PROGRAMS: [&str; 24] = [
     "age",
     "cat",
     "chattr",
@@ -18,6 +18,7 @@ const PROGRAMS: [&str; 23] = [
     "df",
     "etcdctl",
     "etcdutl",
+    "find",
     "journalctl",
     "kubectl",
     "mount",

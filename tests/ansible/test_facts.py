@@ -30,11 +30,13 @@ class CachedFacts(unittest.TestCase):
                 "RESCUE_KIT_TICKET": "CHG-1",
             }
 
-            def play(book):
-                words = ["ansible-playbook", "-v", "-i", "hosts.ini", "-e", "rescue_kit_rotate=ca rescue_kit_phase=begin", book]
+            def play(*book):
+                words = ["ansible-playbook", "-v", "-i", "hosts.ini", "-e", "rescue_kit_rotate=ca rescue_kit_phase=begin", *book]
                 return subprocess.run(words, cwd=home, env=settings, input="", capture_output=True, text=True, check=False).stdout
 
             for book in ("plan", "report", "rescue", "rotate"):
                 with self.subTest(book):
                     self.assertIn("/chosen", play("remember.yml"))
                     self.assertIn("cannot read /named", play(f"rescue_kit.node.{book}"))
+            play("remember.yml")
+            self.assertIn("has set the fact rescue_kit_binary", play("rescue_kit.node.plan", "--skip-tags=always"))

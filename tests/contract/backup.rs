@@ -684,6 +684,7 @@ fn a_backup_is_restored_behind_a_linked_directory() {
         ("symlink", ":", ":"),
         ("symlink", relative, ":"),
         ("symlink", ":", "rm pki"),
+        ("kubespray", ":", "rm -r ssl"),
         ("symlink", ":", "rm -r pki ssl"),
     ] {
         let node = Node::real(case, "expired");

@@ -60,9 +60,9 @@ fn no_link_on_a_stick_is_followed() {
 fn the_hint_for_a_directory_on_a_stick_replaces_no_file_of_the_operator() {
     let script = r#"rk ca rotate begin --out new --yes; cp -r new stick; mkdir stick/new/.ssh
         refused 'is on a removable disk' ca rotate trust --from stick/new --yes
-        eval "$(tr -s ' \n\\' ' ' <~/said | grep -o 'cp -.*"')"
+        eval "$(tr -s ' \n\\' ' ' <~/said | grep -o 'find .*+')"
         [ ! -e ~/.ssh ]
-        rk ca rotate trust --from ~/tmp.*/new --yes"#;
+        rk ca rotate trust --from ~/tmp.* --yes"#;
     with_stick("ext4", script);
 }
 
@@ -72,10 +72,11 @@ fn a_backup_on_a_stick_undoes_a_rotation_only_with_its_digest() {
         let script = format!(
             r#"rk backup create --to stick; mv stick/backup-* stick/newest.tar.gz
             rk {what} rotate begin --out new --yes
-            for phase in trust sign drop; do rk {what} rotate $phase --from new --yes; done
-            refused 'no longer trusts' backup restore stick/newest.tar.gz --yes
+            for phase in trust sign drop; do rk {what} rotate $phase --from new --yes
+                refused 'would undo the rotation' backup restore stick/newest.tar.gz --yes
+            done
             cp stick/newest.tar.gz ~; rm "$pki/ca.crt" "$pki/sa.pub"
-            refused 'no longer trusts' backup restore ~/newest.tar.gz --yes
+            refused 'would undo the rotation' backup restore ~/newest.tar.gz --yes
             rk backup restore stick/newest.tar.gz --yes --sha256 "$(sha256sum <stick/newest.tar.gz | cut -c -64)""#
         );
         with_stick("ext4", &script);
@@ -85,7 +86,8 @@ fn a_backup_on_a_stick_undoes_a_rotation_only_with_its_digest() {
 #[test]
 fn a_copy_of_what_was_on_a_stick_cannot_look_different_to_the_operator() {
     let script = r"rk ca rotate begin --out new --yes; mv new/ca.crt new/.hidden; ln -s /proc/self/cwd/new/.hidden new/ca.crt
-        refused 'is a link' ca rotate trust --from new --yes
+        refused 'link into /proc' ca rotate trust --from new --yes
+        refused 'link into /proc' ca bundle new/ca.crt
         printf 'all = true # \302\2332K\n' >answers
         refused 'could hide other lines' plan --answers answers
         cp -a root backup.tar

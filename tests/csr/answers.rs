@@ -456,7 +456,28 @@ fn an_empty_folder_does_not_make_a_broken_node_look_right() {
     let stick = trip.stick();
     trip.node
         .run(&["csr", "install", stick.to_str().unwrap(), "--yes"])
-        .exits(3)
-        .prints("nothing to do")
-        .prints("a node cannot work with these files");
+        .exits(5)
+        .says("has no signed certificates");
+}
+
+#[test]
+fn an_answer_that_a_run_replaced_is_not_installed_again_and_its_key_is_pruned() {
+    let trip = Trip::of("p256");
+    trip.generate(&["--only", "apiserver"]).exits(0);
+    trip.sign("ca", &[]).exits(0);
+    trip.install(&[]).exits(0);
+    fs::copy(
+        trip.desk("ca.key"),
+        trip.node.path("/etc/kubernetes/pki/ca.key"),
+    )
+    .unwrap();
+    trip.node
+        .run(&["run", "--all", "--only", "apiserver", "--yes"])
+        .exits(0);
+    trip.install(&[])
+        .exits(5)
+        .says("has a key that was installed before");
+    trip.node.run(&["runs", "prune", "--keep", "0"]).exits(0);
+    let requests = trip.node.path("/var/lib/rescue-kit/requests");
+    assert_eq!(fs::read_dir(requests).unwrap().count(), 0);
 }

@@ -581,7 +581,7 @@ fn a_known_node_has_a_folder_of_its_name() {
     fs::create_dir(&many).unwrap();
     fs::rename(trip.stick(), many.join("cp1")).unwrap();
     let known = |node| ["--profile", "kubeadm", "--node", node];
-    trip.sign_folder(&many, "ca", &known("cp1,cp2")).exits(0);
+    trip.sign_folder(&many, "ca", &known("cp1")).exits(0);
     trip.sign_folder(&many, "ca", &known("cp2"))
         .exits(5)
         .says("cp1/manifest.json is in a folder that has not the name of a given node");
@@ -877,10 +877,16 @@ fn what_the_operator_says_about_one_node_does_not_count_for_another() {
         .exits(5)
         .says("does not have the given digest");
     sign(&format!("--node cp1,cp2 --sha256 {own}")).exits(2);
-    sign("--node t1,t2 --profile kamaji --allow-subject x")
+    sign("--node w1,w2 --profile kubeadm-worker --allow-name x")
         .exits(2)
         .says("one node at a time");
-    sign(&format!("--node cp1,cp2 --sha256 {own},{other}")).exits(0);
+    sign(&format!("--node cp1,cp2 --sha256 {own},{other}"))
+        .exits(5)
+        .says("7 request(s) were signed")
+        .says("cp2/manifest.json is missing");
+    sign("--node t1,t2 --profile vcluster")
+        .exits(2)
+        .says("one tenant at a time");
 }
 
 #[test]
@@ -891,4 +897,16 @@ fn a_ca_certificate_that_was_changed_signs_nothing() {
     trip.sign("ca", &[])
         .exits(5)
         .says("was changed after it was signed");
+}
+
+#[test]
+fn a_ca_certificate_that_another_ca_signed_again_signs_nothing() {
+    let trip = Trip::generated("p256");
+    trip.other_authority("/CN=other");
+    let again = "x509 -in ca.crt -CA other.crt -CAkey other.key -days 2 -out changed.crt";
+    trip.openssl(&again.split(' ').collect::<Vec<_>>());
+    fs::rename(trip.desk("changed.crt"), trip.desk("ca.crt")).unwrap();
+    trip.sign("ca", &[])
+        .exits(5)
+        .says("ends later than --ca-cert");
 }

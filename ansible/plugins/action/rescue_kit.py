@@ -39,7 +39,7 @@ REPORTS = ("inspect", "plan")
 COMMON = ("deadline", "operator", "reason", "root", "state_dir", "ticket")
 REFUSED = 5
 
-AUDIT = re.compile(r"audits/[A-Za-z0-9-]+\.tar\.gz")
+AUDIT = re.compile(r"audits/[A-Za-z0-9][A-Za-z0-9-]{0,99}\.tar\.gz")
 PLAIN_NAME = re.compile("[A-Za-z0-9_][A-Za-z0-9._-]*")
 # More bytes than a node's answer can have, with the audits of all its runs.
 MOST_BYTES = 1 << 28
@@ -53,6 +53,8 @@ MOST_AUDITS, USUAL_AUDIT = 1 << 24, 1 << 16
 # The time that Ansible needs to show a difference grows with the cube of its size.
 MOST_DIFF = 1 << 15
 MOST_FILES, MOST_HEADERS = 10_000, 20
+# The longest message of a node, in characters.
+MOST_SHOWN = 4000
 
 ON_NODE = pathlib.Path(__file__).with_name("on_node.sh")
 # The shell ends with this status if the node has another program. rescue-kit does not have this exit code.
@@ -80,8 +82,7 @@ class ActionModule(ActionBase):
         result = super().run(tmp, task_vars)
         self.options = self.validate_argument_spec(ARGUMENTS)[1]
         self.host = task_vars["inventory_hostname"]
-        if "/" in self.host:
-            raise AnsibleActionFail("the name of the host has a slash; a fact may have overridden it: use `meta: clear_facts`")
+        refuse_overriding_facts(task_vars.get("ansible_facts", {}))
         command, flags = self.options["command"], self.options["flags"]
         # A condition of the task would put the requests of all nodes together once more, which takes seconds for hundreds.
         if self.options["stdin"] == {}:
@@ -183,6 +184,13 @@ class ActionModule(ActionBase):
         return self._low_level_execute_command(line, in_data=stdin)
 
 
+def refuse_overriding_facts(facts):
+    """With `--start-at-task`, Ansible gathers facts although a play says not to, and skips the play that clears them."""
+    for name in facts:
+        if name.startswith("rescue_kit_") or name in ("groups", "hostvars", "inventory_hostname", "play_hosts"):
+            raise AnsibleActionFail(f"the node has set the fact {printable(name)}, which overrides your variable; look at the node")
+
+
 def short_digest(content):
     """The first 16 digits of the SHA-256."""
     return hashlib.sha256(content).hexdigest()[:16]
@@ -252,13 +260,13 @@ def unpacked(text):
 
 def last_line(text):
     """The last line that is not empty."""
-    lines = text.strip().splitlines()
+    lines = text[-MOST_SHOWN:].strip().splitlines()
     return printable(lines[-1]) if lines else "it printed nothing"
 
 
 def printable(text):
     """Ansible prints messages as they are, and this one is from a node."""
-    return "".join(char if char.isprintable() else "\N{REPLACEMENT CHARACTER}" for char in text)
+    return "".join(char if char.isprintable() else "\N{REPLACEMENT CHARACTER}" for char in text[:MOST_SHOWN])
 
 
 def ended(command, status, left):
@@ -267,7 +275,8 @@ def ended(command, status, left):
         raise AnsibleActionFail(f"the node's requests are larger than {MOST_REQUESTS >> 10} KiB; do not sign them, and look at the node")
     said, stderr = (left[name].decode(errors="replace") for name in ("stdout", "stderr"))
     # The signer answers for all workers.
-    if len(said) > MOST_ANSWER and not command.startswith("csr sign"):
+    size = sum(len(content) for name, content in left.items() if not name.startswith("audits/"))
+    if size > MOST_ANSWER and not command.startswith("csr sign"):
         raise AnsibleActionFail(f"the node's answer is larger than {MOST_ANSWER >> 20} MiB; look at the node")
     try:
         answer = json.loads(said)

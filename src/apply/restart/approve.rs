@@ -86,6 +86,10 @@ fn why_foreign(request: &Value, node: &str, facts: &Facts) -> Option<String> {
         Ok(_) => return Some("it is not signed by its own key".to_owned()),
         Err(error) => return Some(format!("it {error}")),
     };
+    // Go may find names where this program finds none.
+    if !wish.unreadable.is_empty() || wish.sans.is_empty() || wish.is_ca {
+        return Some("it has a malformed extension or no name, or asks for a CA".to_owned());
+    }
     if wish.subject.common_name() != Some(format!("system:node:{node}"))
         || wish.subject.organizations() != ["system:nodes"]
     {
@@ -140,6 +144,7 @@ mod tests {
         let own = [dns("cp1"), dns("cp1.lab"), ip("10.0.0.1")];
         let (user, group) = ("system:node:cp1", "system:nodes");
         assert_eq!(why(user, group, &own), None);
+        assert!(why(user, group, &[]).is_some());
         let refused = [
             (user, "system:masters", own[0].clone(), "its subject is"),
             ("system:node:cp2", group, own[0].clone(), "its subject is"),

@@ -229,7 +229,7 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
         if !path.exists() {
             continue;
         }
-        let bytes = compared(&path)?;
+        let bytes = bounded(&path, 1 << 20)?;
         let chain = Cert::all_from_pem(&bytes).map_err(|error| {
             let text = format!("{} {error}", path.display());
             Failure::new(Exit::Refused, text, "rescue-kit ca export --out DIR")
@@ -373,15 +373,6 @@ pub fn instructions(path: &Path) -> Result<Vec<u8>, Failure> {
     Err(Failure::new(Exit::Refused, text, hint))
 }
 
-/// Reads a certificate or key in a directory whose digest the operator has compared. A link can lead `sha256sum` to another file than
-/// this program, through `/proc/self`.
-fn compared(path: &Path) -> Result<Vec<u8>, Failure> {
-    if path.is_symlink() {
-        return Err(unusable(path, "is a link, so its digest proves nothing"));
-    }
-    bounded(path, 1 << 20)
-}
-
 fn unusable(path: &Path, why: &str) -> Failure {
     let text = format!("{} {why}", path.display());
     Failure::new(Exit::Refused, text, "name another file")
@@ -476,11 +467,11 @@ fn refuse_disguised(root: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The command that copies a file to the home directory. A directory goes into a new, private one: it may hold devices and links.
+/// The command that copies a file to the home directory. Of a directory, the regular files go into a new one.
 pub fn copy(path: &Path) -> String {
     let name = quoted(&path.display().to_string());
     if path.is_dir() {
-        format!("cp -rv {name} \"$(mktemp -d -p ~)\"")
+        format!("find {name} -maxdepth 1 -type f -exec cp -vt \"$(mktemp -d -p ~)\" {{}} +")
     } else {
         format!("cp {name} ~/")
     }

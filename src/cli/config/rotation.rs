@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::cli::config::{authorities, compared, refuse_changeable};
+use crate::cli::config::{authorities, bounded, refuse_changeable};
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
 use crate::node::profile::Profile;
@@ -49,7 +49,7 @@ pub fn new_pairs(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, NewPa
             let text = format!("{} has no {id}.pub", dir.display());
             return Err(Failure::usage(text, hint));
         }
-        let keys = public_keys(&compared(&path)?);
+        let keys = public_keys(&bounded(&path, 1 << 20)?);
         let Some([public]) = keys.as_deref() else {
             let text = format!(
                 "{} does not hold exactly one public key in PEM",
@@ -76,7 +76,7 @@ fn matching_key(dir: &Path, id: &str, public: Option<Digest>) -> Result<Option<P
             "replace it with the unencrypted key that matches the public key in this directory";
         Failure::new(Exit::Refused, text, hint)
     };
-    let key = PrivateKey::from_pem(&compared(&path)?);
+    let key = PrivateKey::from_pem(&bounded(&path, 1 << 20)?);
     let key = key.map_err(|error| refuse(&error.to_string()))?;
     let signer = Signer::load(&key).map_err(|error| refuse(&error.to_string()))?;
     if Some(Digest::of(signer.public_bits())) != public {

@@ -482,8 +482,16 @@ fn profile(context: &Context, args: &Sign) -> Result<Profile, Failure> {
             "--node NAME, or for several folders: --node NAME,NAME",
         ));
     }
+    let is_several = args.many || args.node.len() > 1;
+    if profile.secrets.is_some() && is_several {
+        let text = "each tenant has CAs of its own, and could ask for those of another one";
+        return Err(Failure::usage(
+            text,
+            "sign for one tenant at a time, with its CA: --node NAME",
+        ));
+    }
     let is_allowed = !args.allow_name.is_empty() || !args.allow_subject.is_empty();
-    if terms::is_limited(&profile) && is_allowed && (args.many || args.node.len() > 1) {
+    if terms::is_limited(&profile) && is_allowed && is_several {
         let text = "each of these nodes could take the names that you allow for another one";
         return Err(Failure::usage(
             text,

@@ -13,7 +13,7 @@ use rustix::process::geteuid;
 
 use super::descriptor::{file_type, sync_directory};
 use super::directory::with_full_mode;
-use super::rights::Rights;
+use super::rights::{PROC, Rights};
 use super::rundir::RunDir;
 use super::walk::{HANDLE, walk_with};
 use super::{StoreError, failed, retry};
@@ -170,18 +170,34 @@ pub fn medium(path: &Path) -> Result<Option<Medium>, StoreError> {
 /// The last file or directory that a path reaches.
 fn nearest(path: &Path) -> Result<Option<OwnedFd>, StoreError> {
     let root = rustix::fs::open("/", HANDLE, Mode::empty()).map_err(failed!(Open, path))?;
-    let (mut last, mut is_carried) = (None, false);
+    let (mut last, mut is_carried, mut is_by_proc) = (None, false, false);
     let found = walk_with(root.as_fd(), &absolute(path)?, |file, stat| {
-        is_carried |= file_type(stat) == FileType::Symlink && Medium::of(file).is_some();
+        if file_type(stat) == FileType::Symlink {
+            is_carried |= Medium::of(file).is_some();
+            is_by_proc |= rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == PROC);
+        }
         last = Some(rustix::io::fcntl_dupfd_cloexec(file, 0));
     });
     match found {
         _ if is_carried => Err(carried_link(path)),
+        // `cp -r` keeps a link to `/proc/self/cwd`, and the operator has then checked another file than this program reads.
+        _ if is_by_proc && !is_descriptor(path) => Err(StoreError::Refused {
+            path: path.to_path_buf(),
+            why: "leads through a link into /proc, and so to another file for each program"
+                .to_owned(),
+        }),
         Ok(_) | Err(Errno::NOENT | Errno::NOTDIR | Errno::ACCESS) => {
             last.transpose().map_err(failed!(Read, path))
         },
         Err(error) => Err(failed!(Read, path)(error)),
     }
+}
+
+/// Whether the operator himself names an open file or a process.
+fn is_descriptor(path: &Path) -> bool {
+    ["/proc", "/dev/fd", "/dev/stdin"]
+        .iter()
+        .any(|start| path.starts_with(start))
 }
 
 fn carried_link(path: &Path) -> StoreError {

@@ -10,6 +10,7 @@ use rustix::process::geteuid;
 
 use super::descriptor::{entries, sync_directory, time, timestamps};
 use super::disk::{Disk, check};
+use super::walk::ESCAPES;
 use super::{StoreError, failed, retry};
 use crate::node::location::FileTime;
 
@@ -56,7 +57,7 @@ impl Disk {
                 time(stat.st_atime, stat.st_atime_nsec),
                 time(stat.st_mtime, stat.st_mtime_nsec),
             ))),
-            Err(Errno::NOENT | Errno::NOTDIR) => Ok(None),
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | ESCAPES) => Ok(None),
             Err(error) => Err(failed!(Read, directory)(error)),
         }
     }

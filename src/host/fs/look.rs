@@ -13,7 +13,7 @@ use super::attributes;
 use super::descriptor::{
     file_type, label_of, label_of_link, meta, open_noatime, read_bounded, size,
 };
-use super::walk::{ESCAPES, read_link};
+use super::walk::{self, ESCAPES, read_link};
 use super::{StoreError, failed};
 use crate::node::location::{Blob, Observed, Place, Version};
 use crate::pki::digest::Digest;
@@ -38,7 +38,7 @@ pub(super) fn read(entry: &DirEntry, limit: u64) -> Result<Observed<(Version, Bl
     let result = match file_type(stat) {
         FileType::RegularFile if size(stat) > limit => Ok(Observed::Unknown(too_large(limit))),
         FileType::RegularFile => read_file(entry, limit),
-        FileType::Symlink => read_link_at(entry, stat),
+        FileType::Symlink => read_link_at(entry),
         FileType::Directory => read_directory(entry),
         other => Ok(Observed::Unknown(describe(other).to_owned())),
     };
@@ -98,8 +98,10 @@ fn read_directory(entry: &DirEntry) -> Result<Observed<(Version, Blob)>, Errno> 
     Ok(Observed::Present((version, blob)))
 }
 
-fn read_link_at(entry: &DirEntry, stat: &Stat) -> Result<Observed<(Version, Blob)>, Errno> {
-    let target = read_link(entry.directory.as_fd(), &entry.name)?;
+fn read_link_at(entry: &DirEntry) -> Result<Observed<(Version, Blob)>, Errno> {
+    // Owner and target come from one handle, because the name may be exchanged at any time.
+    let (link, stat) = walk::entry(entry.directory.as_fd(), &entry.name)?;
+    let target = read_link(link.as_fd(), "".as_ref())?;
     let blob = Blob::Link(target.clone());
     let version = Version {
         sha256: blob.digest(),
@@ -107,7 +109,7 @@ fn read_link_at(entry: &DirEntry, stat: &Stat) -> Result<Observed<(Version, Blob
         link: Some(target),
         directory: false,
         meta: meta(
-            stat,
+            &stat,
             label_of_link(entry.directory.as_fd(), &entry.name),
             BTreeMap::new(),
         ),

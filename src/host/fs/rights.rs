@@ -5,6 +5,7 @@
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
+use std::sync::LazyLock;
 use std::thread;
 
 use rustix::fs::{FileType, Stat, major, minor};
@@ -123,7 +124,9 @@ impl Rights {
 
 /// Whether this thread has the rights of a user instead of root's.
 pub(super) fn acts_for_user() -> bool {
-    geteuid() != getuid()
+    // No thread changes its real user.
+    static REAL: LazyLock<Uid> = LazyLock::new(getuid);
+    geteuid() != *REAL
 }
 
 /// Refuses the kernel's files about processes to a thread with the rights of a user. No file of a user is there, but he can lead to one with
@@ -189,6 +192,17 @@ impl Disk {
             source,
         })?;
         self.rights_at(&directory.join(NO_FILE), geteuid().as_raw())
+    }
+
+    /// The first owner other than root of a layout's anchor or of the directory above it, such as `kube` with kubespray; else root. That
+    /// account can exchange the manifests, so it counts as root.
+    pub fn owner_of_layout(&self, anchor: &Path) -> Result<u32, StoreError> {
+        for path in anchor.ancestors().take(2) {
+            if let Some(meta) = self.metadata(path)?.present().filter(|meta| meta.uid != 0) {
+                return Ok(meta.uid);
+            }
+        }
+        Ok(0)
     }
 
     /// Returns the rights for reading the file at `path`. Besides root, the user `trusted` may own files and directories.

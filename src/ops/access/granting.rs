@@ -100,7 +100,10 @@ fn is_in_a_home(path: &Path) -> Result<bool, StoreError> {
     // Those of the system have homes such as `/dev` and `/var/spool`.
     let is_of_person = |account: &Account| account.uid == 0 || account.uid >= FIRST_USER;
     let mut accounts = passwd::accounts(&users).into_iter().filter(is_of_person);
-    Ok(accounts.any(|account| at.starts_with(account.home)))
+    let goes_up = at
+        .components()
+        .any(|part| part == std::path::Component::ParentDir);
+    Ok(!goes_up && accounts.any(|account| at.starts_with(account.home)))
 }
 
 /// Removes a file on this host, with the rights of the user who can change its directory. Returns whether it existed. Fails for a

@@ -1,6 +1,6 @@
 //! Reads signed certificates from a folder or a text, checks each against this node's request, and passes them to the planner.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::diagnose::finding::{Code, Finding, Severity};
@@ -53,14 +53,24 @@ pub fn answers(
     let names = files.names()?;
     let ids = names.iter().filter_map(|name| name.strip_suffix(".crt"));
     let ids: Vec<&str> = ids.filter(|id| is_id(id) && wanted(id)).collect();
-    let was_due = |manifest: &Manifest| !manifest.requests.is_empty();
+    // Only a pipe passes a manifest without requests on.
+    let was_due =
+        |manifest: &Manifest| !manifest.requests.is_empty() || matches!(files, Files::Directory(_));
     if ids.is_empty() && only.is_empty() && asked.as_ref().is_none_or(was_due) {
         return Err(CsrError::NoAnswers(name.to_path_buf()));
     }
     let pending = csr::pending(target)?;
+    let used = csr::used_keys(target)?;
     let (mut certs, mut refusals) = (BTreeMap::new(), Vec::new());
     for id in &ids {
         match given(files, id, &pending, &inventory) {
+            Ok(Ok(given)) if is_replaced(id, &given, &used, &inventory) => {
+                let why = format!(
+                    "{id}.crt has a key that was installed before, and replaced or lost since"
+                );
+                let hint = "remove it from the folder; for a new request: rescue-kit csr generate --out DIR";
+                refusals.push(refusal(id, &why, hint));
+            },
             Ok(Ok(given)) => {
                 certs.insert((*id).to_owned(), given);
             },
@@ -95,6 +105,15 @@ pub fn answers(
     } else {
         Err(CsrError::Refused(refusals))
     }
+}
+
+/// Whether an answer would bring back a former key, which may have leaked.
+fn is_replaced(id: &str, given: &Given, used: &BTreeSet<Digest>, inventory: &Inventory) -> bool {
+    let in_place = inventory.credential(id).and_then(|one| one.key.present());
+    given.chain.first().is_some_and(|leaf| {
+        used.contains(&Digest::of(&leaf.spki))
+            && in_place.is_none_or(|key| key.public != Digest::of(leaf.public_bits()))
+    })
 }
 
 /// Reads the folder's manifest. It is only used to recognise another node's folder and to list missing certificates.

@@ -12,6 +12,7 @@ pub mod signed;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use crate::apply::journal::{self, RunEnd};
 use crate::apply::run_dir;
 use crate::diagnose::finding::Finding;
 use crate::host::fs::{RunDir, StoreError};
@@ -22,6 +23,7 @@ use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::crypto::CryptoError;
 use crate::pki::csr::RequestError;
+use crate::pki::digest::Digest;
 use crate::pki::issue::IssueError;
 use crate::pki::name::NameError;
 use crate::plan::csr_folder::{Entry, Manifest, ManifestError};
@@ -153,11 +155,12 @@ pub fn forget_installed(target: &Target) -> Result<(), CsrError> {
             all.remove_tree(&name)?;
         }
     }
+    let used = used_keys(target)?;
     let mut installed = BTreeSet::new();
     for pending in pending(target)? {
         for entry in &pending.manifest.requests {
             let key = entry.key_file();
-            if is_installed(entry, &inventory) {
+            if is_installed(entry, &inventory) || used.contains(&entry.asks.spki_sha256) {
                 installed.insert(entry.id.clone());
             }
             if installed.contains(&entry.id) && !kept.contains(&pending.path.join(&key)) {
@@ -179,6 +182,17 @@ fn is_installed(entry: &Entry, inventory: &Inventory) -> bool {
         .iter()
         .filter_map(CredentialState::cert);
     certs.any(|cert| entry.has_key_of(cert))
+}
+
+/// The digests of the public keys whose answers a run has installed, unless it was rolled back.
+fn used_keys(target: &Target) -> Result<BTreeSet<Digest>, CsrError> {
+    let names = runs::run_names(target)?.into_iter();
+    let all = names.filter_map(|name| runs::open_run(target, &name).ok());
+    let done = all.filter(|run| journal::end(run.records()) == Some(RunEnd::Done));
+    let stages = done.flat_map(|run| run.plan.phases.stage);
+    Ok(stages
+        .filter_map(|stage| Some(Digest::of(&stage.recipe.given.first()?.spki)))
+        .collect())
 }
 
 /// The requested keys that runs with undo data have installed.

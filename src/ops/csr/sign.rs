@@ -114,12 +114,23 @@ impl Signing<'_> {
             CsrError::Store(source) => half(source),
             other => other,
         });
-        let rows: Vec<Vec<Row>> = outcome?.into_iter().flatten().collect();
+        let outcome = outcome?;
+        let found = names
+            .iter()
+            .zip(&outcome)
+            .filter(|(_, rows)| rows.is_some());
+        let found: BTreeSet<&str> = found.map(|(name, _)| name.as_str()).collect();
+        let missing = self
+            .nodes
+            .iter()
+            .filter(|node| !found.contains("") && !found.contains(node.as_str()));
+        let missing = missing.map(|node| Row::refused(node, MANIFEST, "is missing", ASK_AGAIN));
+        let rows: Vec<Vec<Row>> = outcome.into_iter().flatten().collect();
         if rows.is_empty() {
             return Err(CsrError::NoRequests(folder.to_path_buf()));
         }
         Ok(Signed {
-            requests: rows.into_iter().flatten().collect(),
+            requests: rows.into_iter().flatten().chain(missing).collect(),
             milliseconds: Times {
                 sign,
                 sync: watch.millis() - sign,
@@ -257,6 +268,13 @@ impl Signing<'_> {
         if !folder.ours.contains(&entry.signer) || self.is_of_other_ca(entry) {
             return Err(Box::new(Row::of(folder.name, entry, State::Elsewhere)));
         }
+        if self.differs_from_nodes_copy(folder, entry) {
+            let why = "is for a certificate of this CA that ends later than --ca-cert, or has another key identifier";
+            return Err(refuse(
+                why,
+                "name the CA's present certificate: --ca-cert FILE",
+            ));
+        }
         let at = folder.manifest.at;
         if at > self.now.plus(SKEW) {
             let why = format!("was made at {at}, which is later than the clock here");
@@ -274,7 +292,8 @@ impl Signing<'_> {
         let request = request.map_err(|error| refuse(&error.to_string(), ASK_AGAIN))?;
         if folder.manifest.profile != self.profile.name {
             let name = printable(&folder.manifest.profile);
-            let why = format!("has the profile `{name}`, which is not known or not allowed here");
+            let why =
+                format!("has the profile `{name:.100}`, which is not known or not allowed here");
             return Err(refuse(
                 &why,
                 "do not sign it, unless you know that the node has that layout: --profile NAME|FILE",
@@ -422,6 +441,24 @@ impl Signing<'_> {
             _ => false,
         };
         is_other && !self.only.contains(&entry.id)
+    }
+
+    /// Whether the CA's certificate here, which may have come on the stick, would spoil or shorten the new one.
+    fn differs_from_nodes_copy(&self, folder: &Folder, entry: &Entry) -> bool {
+        let own = &self.authority.cert;
+        let known = folder
+            .manifest
+            .authorities
+            .get(&entry.signer)
+            .into_iter()
+            .flatten();
+        let others = known
+            .filter(|known| known.sha256 != own.sha256())
+            .filter_map(Issuer::cert);
+        let is_cut = matches!(self.end(entry).1, Some(Cap::Authority));
+        others
+            .filter(|ca| ca.spki == own.spki)
+            .any(|ca| ca.ski != own.ski || is_cut && ca.not_after > own.not_after)
     }
 
     /// Whether this CA, or a CA above it, is the one that a manifest names.

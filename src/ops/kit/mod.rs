@@ -203,11 +203,11 @@ fn claim(dir: &RunDir, former: ExistingKit) -> Result<Option<Vec<String>>, KitEr
             let own = list.lines.into_iter().flatten().filter(is_its);
             Ok(Some(own.map(|(_, name)| name).collect()))
         },
-        // A build that was interrupted at its start leaves only this temporary file.
+        // A build that was interrupted at its start leaves only this temporary file, and ext4 always has `lost+found`.
         None if dir
             .list("")?
             .iter()
-            .all(|name| *name == format!(".{UNFINISHED}.new")) =>
+            .all(|name| name == "lost+found" || *name == format!(".{UNFINISHED}.new")) =>
         {
             Ok(None)
         },

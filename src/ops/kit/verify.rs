@@ -175,14 +175,18 @@ fn extra(dir: &RunDir, listed: &[String]) -> Result<Vec<String>, StoreError> {
             || [SUMS, UNFINISHED].contains(&name)
             || file_signature::FILES.contains(&name)
     };
+    let list = |below: &str| {
+        let names = dir.list_all(below)?.into_iter();
+        Ok::<_, StoreError>(names.map(|name| name.to_string_lossy().into_owned()))
+    };
     let mut extra = Vec::new();
-    for name in dir.list("")? {
+    for name in list("")? {
         let inside = dir.inside(&name)?;
         if own.contains(name.as_str()) && inside.is_some() {
-            let inside = dir.list(&name)?.into_iter();
+            let inside = list(&name)?;
             let inside = inside.map(|file| format!("{name}/{file}"));
             extra.extend(inside.filter(|file| !known(file)));
-        } else if !known(&name) {
+        } else if !known(&name) || !listed.contains(&*name) && dir.path().join(&name).is_symlink() {
             extra.push(name + if inside.is_some() { "/" } else { "" });
         }
     }

@@ -161,6 +161,7 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
         advised: Vec::new(),
         kubeconfig: None,
         flaw: None,
+        may_be_planted: false,
         taken: Vec::new(),
         optional: false,
         external: false,

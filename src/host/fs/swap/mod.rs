@@ -9,8 +9,8 @@ use rustix::io::Errno;
 
 use super::attributes;
 use super::descriptor::{
-    LABEL, by_proc, file_type, label_of, label_of_link, open_noatime, sync_directory, timestamps,
-    write_all,
+    LABEL, by_proc, entries, file_type, label_of, label_of_link, open_noatime, sync_directory,
+    timestamps, write_all,
 };
 use super::disk::{Disk, LIMIT, check};
 use super::look::{self, DirEntry};
@@ -241,6 +241,9 @@ impl Draft<'_> {
             .map_err(failed!(Write, path))?;
         let made = open_noatime(self.directory(), self.temp, OFlags::DIRECTORY)
             .map_err(failed!(Write, path))?;
+        if !entries(&made, path)?.is_empty() {
+            return Err(StoreError::Changed { path: path.clone() });
+        }
         self.set_owner(&made)?;
         self.set_attributes(&made)?;
         self.set_mode(&made)?;

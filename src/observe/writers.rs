@@ -1,0 +1,51 @@
+//! Compares who can change two files. An account such as that of etcd can put any public certificate into its files, so what they contain
+//! must not decide about the files of others.
+
+use std::path::Path;
+
+use crate::host::fs::{Disk, Rights};
+use crate::node::inventory::{AuthorityState, CredentialState};
+
+#[derive(Clone, Copy)]
+pub(super) struct Writers<'a> {
+    pub(super) disk: &'a Disk,
+    /// The owner of the layout's anchor, who counts as root.
+    pub(super) owner: u32,
+}
+
+impl Writers<'_> {
+    fn of(self, path: &Path) -> Option<Rights> {
+        self.disk.rights_at(path, self.owner).ok()
+    }
+
+    /// Whether another account than root can change or create a file.
+    pub(super) fn has_other(self, path: &Path) -> bool {
+        matches!(self.of(path), Some(Rights::User { .. }))
+    }
+
+    /// Whether the account that can change the first file, if there is one, can also change the second.
+    pub(super) fn decides(self, first: &Path, second: &Path) -> bool {
+        self.of(first)
+            .is_some_and(|rights| rights == Rights::Own || Some(rights) == self.of(second))
+    }
+
+    /// Whether a file that holds the certificate of this CA counts as its copy.
+    pub(super) fn may_claim(self, ca: &AuthorityState, file: &Path) -> bool {
+        ca.pairs() == Some(true) || self.decides(&ca.cert_path, file)
+    }
+
+    /// Whether an account without the CA's key may have chosen the subject and the names of a certificate.
+    pub(super) fn may_be_planted(self, leaf: &CredentialState, ca: &AuthorityState) -> bool {
+        let key = ca.key.present();
+        let is_signed = leaf
+            .anchor
+            .is_some_and(|anchor| key.is_none_or(|key| key.public == anchor));
+        if leaf.cert().is_none() || is_signed && leaf.pairs() == Some(true) {
+            return false;
+        }
+        let file = leaf
+            .files()
+            .map_or_else(|| leaf.path().as_path(), |(cert, _)| cert);
+        self.has_other(file) && (key.is_none() || !self.decides(file, &ca.key_path))
+    }
+}
