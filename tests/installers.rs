@@ -370,13 +370,21 @@ fn etcds_account_chooses_neither_its_ca_nor_its_names() {
         "cat ../ca.crt >ca.crt; rm ca.key; cat ../apiserver.crt >server.crt; chown -R 998 .",
     );
     crate::means::refused(&node, &["run", "--yes"], 5, "has its key elsewhere");
-    let node = prepared("cat ../apiserver.crt >server.crt; chgrp 998 server.*; chmod 660 server.*");
-    node.run(&["run", "--yes"]).exits(0);
-    let cert = crate::means::x509(
-        &node.path("/etc/kubernetes/pki/etcd/server.crt"),
-        &["-text"],
-    );
-    assert!(!cert.contains("DNS:kubernetes"), "{cert}");
+    let node = prepared(": >ca.key; rm server.key; chown -R 998 .");
+    crate::means::refused(&node, &["run", "--yes"], 5, "has its key elsewhere");
+    for rights in [
+        "chgrp 998 server.*; chmod 660 server.*",
+        "chown -R 997 ../..; chgrp 998 server.*; chmod 660 server.*",
+        "chown 998 . server.*",
+    ] {
+        let node = prepared(&format!("cat ../apiserver.crt >server.crt; {rights}"));
+        node.run(&["run", "--yes"]).exits(0);
+        let cert = crate::means::x509(
+            &node.path("/etc/kubernetes/pki/etcd/server.crt"),
+            &["-text"],
+        );
+        assert!(!cert.contains("DNS:kubernetes"), "{rights}: {cert}");
+    }
 }
 
 #[test]
@@ -423,14 +431,69 @@ fn a_rotation_of_etcds_ca_changes_no_file_whose_certificate_its_account_has_copi
     let turn = |phase| node.run(&["ca", "rotate", phase, "--from", &new, "--yes"]);
     turn("trust").exits(0);
     turn("sign").exits(0);
+    let key = other("stat", &["-c", "%u:%a", "ca-key.pem"], &node.path(ETCD));
+    assert_eq!(
+        key.stdout, "0:600\n",
+        "he could have put his own file there"
+    );
     let file = "/etc/kubernetes/ssl/apiserver-kubelet-client.crt";
     as_etcd(
         &node,
         &format!(
-            "(cat ../../../..{file}; openssl x509 -in ca.pem) >both; mv both ca.pem; rm ca-key.pem"
+            "(cat ../../../..{file}; openssl x509 -in ca.pem) >both; mv both ca.pem; rm -f ca-key.pem"
         ),
     );
     let before = node.read(file);
     turn("drop");
     assert_eq!(node.read(file), before);
+}
+
+#[test]
+fn a_link_of_etcds_account_does_not_lead_the_signer_to_the_clusters_ca() {
+    let node = kubespray(":");
+    let (stick, ssl) = (
+        text(&node.root.with_file_name("stick")),
+        text(&node.path(ETCD)),
+    );
+    node.run(&["csr", "generate", "--only", "admin.conf", "--out", &stick])
+        .exits(0);
+    as_etcd(
+        &node,
+        "cat ../../../kubernetes/ssl/ca.crt >ca.pem; ln -sf ../../../kubernetes/ssl/ca.key ca-key.pem",
+    );
+    let sign = format!(
+        "csr sign {stick} --profile kubespray --ca-cert {ssl}/ca.pem --ca-key {ssl}/ca-key.pem"
+    );
+    node.run(&sign.split(' ').collect::<Vec<_>>())
+        .exits(5)
+        .says(ESCAPES);
+}
+
+#[test]
+fn a_ca_that_flags_name_by_two_paths_is_renewed() {
+    let node = kubespray(
+        "cd etc/kubernetes; sed -i s,ssl/ca.crt,pki/ca.crt, kubelet-config.yaml; grep -q pki/ca.crt kubelet-config.yaml",
+    );
+    node.run(&["ca", "renew", "ca", "--yes"]).exits(0);
+}
+
+#[test]
+fn etcd_and_an_api_server_with_a_copy_of_its_ca_are_rotated_together() {
+    let node = kubespray(
+        "cp etc/ssl/etcd/ssl/ca.pem etc/kubernetes/ssl/etcd.crt
+        sed -i s,/etc/ssl/etcd/ssl/ca.pem,/etc/kubernetes/ssl/etcd.crt, etc/kubernetes/manifests/*",
+    );
+    node.run(&["run", "--yes"]).exits(0);
+    let new = text(&node.root.with_file_name("new"));
+    node.run(&["ca", "rotate", "begin", "etcd-ca", "--out", &new, "--yes"])
+        .exits(0);
+    for phase in ["trust", "sign", "drop"] {
+        node.run(&["ca", "rotate", phase, "--from", &new, "--yes"])
+            .exits(0);
+        assert_eq!(
+            node.read("/etc/kubernetes/ssl/etcd.crt"),
+            node.read(&format!("{ETCD}/ca.pem")),
+            "{phase}"
+        );
+    }
 }

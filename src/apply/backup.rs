@@ -426,11 +426,13 @@ impl<'a> Collector<'a> {
             .real_path(directory)?
             .unwrap_or_else(|| directory.to_path_buf());
         if let Observed::Present(meta) = self.disk.metadata(&real)? {
-            let name = real.display().to_string();
-            if (meta.uid, meta.gid) != (0, 0) {
-                self.owners.insert(name.clone(), (meta.uid, meta.gid));
+            // Without the link, a restore creates the directory under its other name.
+            for name in [&real, directory].map(|path| path.display().to_string()) {
+                if (meta.uid, meta.gid) != (0, 0) {
+                    self.owners.insert(name.clone(), (meta.uid, meta.gid));
+                }
+                self.directories.insert(name, meta.mode);
             }
-            self.directories.insert(name, meta.mode);
         }
         Ok(())
     }

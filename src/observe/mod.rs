@@ -117,7 +117,10 @@ pub fn observe(
     for credential in &mut credentials {
         (credential.signed, credential.anchor) = signed(credential, &authorities);
         let ca = authorities.iter().find(|ca| ca.id == credential.signer);
-        credential.may_be_planted = ca.is_some_and(|ca| writers.may_be_planted(credential, ca));
+        credential.may_be_planted = ca.is_some_and(|ca| {
+            let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
+            writers.may_be_planted(credential, ca, key_owner)
+        });
     }
     let key_pairs = key_pairs(&reader, profile, &facts)?;
     let node = Node {
@@ -202,7 +205,7 @@ fn authorities(
     }
     for ca in &mut all {
         // No hint may ask for a key in a place that another account has prepared.
-        ca.external = ca.external || ca.key == Observed::Absent && writers.has_other(&ca.key_path);
+        ca.external = ca.external || ca.pairs() != Some(true) && writers.has_other(&ca.key_path);
     }
     Ok(all)
 }
@@ -255,9 +258,12 @@ fn copies(
             authority
                 .cert()
                 .is_some_and(|own| certs.iter().any(|cert| cert.der == own.der))
-                && writers.may_claim(authority, &path)
+                && (writers.may_claim(authority, &path) || is_only_for_etcd(&path, facts))
         };
         for authority in authorities.iter_mut().filter(holds) {
+            if is_known_file(reader, authority, &path)? {
+                continue;
+            }
             authority.copies.push(path.clone());
             if certs.len() > 1 {
                 authority.crowded.push(path.clone());
@@ -300,7 +306,28 @@ fn copies(
     Ok(())
 }
 
-/// Whether two CAs of the profile are the same: they use one file, or the second is a copy without a key.
+/// Whether a path is a second name of a CA's file or of one of its copies, as with `pki` and `ssl` of kubespray.
+fn is_known_file(reader: &Reader, ca: &AuthorityState, path: &Path) -> Result<bool, StoreError> {
+    let real = reader.real(path)?;
+    for known in ca.copies.iter().chain([&ca.cert_path]) {
+        if reader.real(known)? == real {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether flags name a file, and all of them say with it which CA etcd has.
+fn is_only_for_etcd(path: &Path, facts: &Facts) -> bool {
+    let mut flags = facts
+        .inputs()
+        .filter(|(.., fact)| Path::new(&fact.value) == path)
+        .peekable();
+    flags.peek().is_some()
+        && flags.all(|(component, flag, _)| component == "etcd" || flag == "etcd-cafile")
+}
+
+/// Whether two CAs of the profile are the same: they use one file, or the second is a copy without a key of its own.
 fn is_one(writers: Writers, known: &AuthorityState, other: &AuthorityState) -> bool {
     if known.external != other.external {
         return false;
@@ -310,6 +337,7 @@ fn is_one(writers: Writers, known: &AuthorityState, other: &AuthorityState) -> b
         .zip(other.cert())
         .is_some_and(|(a, b)| a.der == b.der);
     known.cert_path == other.cert_path
+        || (copy && known.key_path == other.key_path && known.pairs() == Some(true))
         || (copy
             && other.key == Observed::Absent
             && writers.decides(&other.cert_path, &known.cert_path)

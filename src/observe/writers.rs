@@ -35,7 +35,12 @@ impl Writers<'_> {
     }
 
     /// Whether an account without the CA's key may have chosen the subject and the names of a certificate.
-    pub(super) fn may_be_planted(self, leaf: &CredentialState, ca: &AuthorityState) -> bool {
+    pub(super) fn may_be_planted(
+        self,
+        leaf: &CredentialState,
+        ca: &AuthorityState,
+        key_owner: Option<u32>,
+    ) -> bool {
         let key = ca.key.present();
         let is_signed = leaf
             .anchor
@@ -46,6 +51,7 @@ impl Writers<'_> {
         let file = leaf
             .files()
             .map_or_else(|| leaf.path().as_path(), |(cert, _)| cert);
-        self.has_other(file) && (key.is_none() || !self.decides(file, &ca.key_path))
+        let has_key = |uid| key.is_some() && key_owner == Some(uid);
+        matches!(self.of(file), Some(Rights::User { uid, .. }) if !has_key(uid))
     }
 }

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
+use crate::node::facts::USER;
 use crate::node::inventory::{AuthorityState, CredentialState, Inventory, Node, Placement, Scope};
 use crate::node::live_state::{Obstacle, ObstacleKind, Other, Outcome};
 use crate::node::location::Observed;
@@ -485,6 +486,20 @@ fn of_other(other: &Other, commits: &[Commit]) -> Remaining {
     }
 }
 
+/// Whether an account may own the new key of a rotation. Any other, such as that of etcd, may have put its own file in that place.
+fn may_sign(uid: u32, inventory: &Inventory) -> bool {
+    let is_user = |component: &str| {
+        let user = inventory.facts.first(&format!("{USER}{component}"));
+        user.is_some_and(|user| user.value == uid.to_string())
+    };
+    uid == 0
+        || inventory.scope == Scope::Secrets
+        || inventory.owner.is_some_and(|(owner, _)| owner == uid)
+        || ["kube-apiserver", "kube-controller-manager"]
+            .into_iter()
+            .any(is_user)
+}
+
 fn in_restart_order<'a>(inventory: &'a Inventory, profile: &Profile) -> Vec<&'a CredentialState> {
     let mut ordered: Vec<&CredentialState> = inventory.credentials.iter().collect();
     // Credentials that no component uses come last, in the profile's order.
@@ -704,7 +719,13 @@ impl Draft {
                 .get(&at)
                 .cloned()
                 .unwrap_or(Observed::Absent);
+            let is_new_ca_key = parts
+                .iter()
+                .any(|(_, source)| matches!(source, Source::Carried(_)));
             let meta = match &expect {
+                Observed::Present(old) if is_new_ca_key && !may_sign(old.meta.uid, inventory) => {
+                    MetaPlan::Create { mode: 0o600, owner }
+                },
                 Observed::Present(version) if !version.is_blank() => MetaPlan::Keep,
                 _ => MetaPlan::Create { mode, owner },
             };

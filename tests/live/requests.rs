@@ -59,7 +59,9 @@ fn a_dead_node_without_ca_keys_comes_back_by_requests() {
     );
     lab.shell("cp1", &empty);
     let nothing = ["csr", "install", "/root/emptied", "--yes"];
-    lab.kit("cp1", &nothing).exits(3).says("does NOT work");
+    lab.kit("cp1", &nothing)
+        .exits(5)
+        .says("has no signed certificates");
     // rescue-kit signs the requests to the etcd and front-proxy CAs, openssl those to the cluster's CA.
     for ca in &AUTHORITIES[1..] {
         sign(&lab, ca);

@@ -13,7 +13,7 @@ use crate::cli::error::{Failure, meant};
 use crate::cli::exit::Exit;
 use crate::diagnose::defect::RenewBefore;
 use crate::host::clock;
-use crate::host::fs::{Disk, StoreError, medium, rights};
+use crate::host::fs::{Disk, StoreError, medium, refuse_escape, rights};
 use crate::host::removable::Medium;
 use crate::node::profile::{Profile, duration};
 use crate::ops::origin::{Approval, Signed};
@@ -343,6 +343,7 @@ pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
     if is_of_kernel || has_become_link || !metadata.is_file() {
         return Err(unusable(path, NOT_REGULAR));
     }
+    refuse_escape(path, file.as_fd())?;
     if metadata.len() > limit {
         let why = format!("is larger than {} MiB", limit >> 20);
         return Err(unusable(path, &why));

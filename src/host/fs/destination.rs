@@ -4,20 +4,22 @@
 //! followed once, and everything else is done relative to the directory that was found.
 
 use std::ffi::OsString;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, FileType, Mode, OFlags};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
 use super::descriptor::{file_type, sync_directory};
 use super::directory::with_full_mode;
+use super::disk::Disk;
 use super::rights::{PROC, Rights};
 use super::rundir::RunDir;
 use super::walk::{HANDLE, walk_with};
 use super::{StoreError, failed, retry};
 use crate::host::removable::Medium;
+use crate::node::location::{Observed, Place};
 
 /// A directory for new files.
 pub struct Destination {
@@ -165,6 +167,22 @@ pub(super) fn follow(path: &Path, made: Made) -> Result<OwnedFd, StoreError> {
 /// Refuses a link on a removable disk or a share. Anybody may have made it, and it can lead to any file of this machine.
 pub fn medium(path: &Path) -> Result<Option<Medium>, StoreError> {
     Ok(nearest(path)?.and_then(|file| Medium::of(file.as_fd())))
+}
+
+/// Refuses an open file unless its path leads there without a link of another user out of his directories.
+pub fn refuse_escape(path: &Path, file: BorrowedFd<'_>) -> Result<(), StoreError> {
+    if is_descriptor(path) {
+        return Ok(());
+    }
+    let open = rustix::fs::fstat(file).map_err(failed!(Read, path))?;
+    let is_open = |stat: Stat| (stat.st_dev, stat.st_ino) == (open.st_dev, open.st_ino);
+    let place = Place::File(absolute(path)?);
+    let path = path.to_path_buf();
+    match Disk::open(Path::new("/"))?.entry(&place)? {
+        Observed::Present(entry) if entry.stat.is_some_and(is_open) => Ok(()),
+        Observed::Unknown(why) => Err(StoreError::Refused { path, why }),
+        _ => Err(StoreError::Changed { path }),
+    }
 }
 
 /// The last file or directory that a path reaches.

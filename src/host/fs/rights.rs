@@ -90,7 +90,9 @@ impl Rights {
 
     /// The user, besides root and `trusted`, who can write to a file, or make files in a directory.
     pub(super) fn writer(file: BorrowedFd<'_>, stat: &Stat, trusted: u32) -> Self {
-        let is_of_group = stat.st_mode & 0o020 != 0 && stat.st_uid == 0;
+        // Many users have a group of their own, which may write to all their files.
+        let is_of_service = stat.st_gid < FIRST_USER && stat.st_gid != stat.st_uid;
+        let is_of_group = stat.st_mode & 0o020 != 0 && (stat.st_uid == 0 || is_of_service);
         let mounter = mounter(file, stat).filter(|uid| *uid != trusted);
         let (uid, gid) = if let Some(uid) = mounter {
             (uid, NOBODY)
