@@ -13,7 +13,7 @@ use crate::cli::execution::about_hints;
 use crate::cli::exit::Exit;
 use crate::cli::terminal::{document, print_json, stdout};
 use crate::diagnose::defect::RenewBefore;
-use crate::diagnose::finding::{Finding, Severity};
+use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::diagnose::listing::{self, Row};
 use crate::diagnose::remedy::Remedy;
 use crate::host::fs::RunDir;
@@ -33,12 +33,16 @@ pub(super) fn inspect(
     let seen = inspect_node(&target, renew_before)?;
     let rows = || listing::rows(&seen.inventory, renew_before);
     let cause = seen.cause.as_deref();
-    let metrics = || prometheus::metrics(&seen.inventory, &seen.findings, renew_before);
+    let metrics =
+        |findings: &[Finding]| prometheus::metrics(&seen.inventory, findings, renew_before);
     if let Some(directory) = metrics_to.filter(|_| !context.global.check) {
+        // In the sandbox of the unit, every disk is read-only. node exporter reports on the disks itself.
+        let mut findings = seen.findings.clone();
+        findings.retain(|finding| finding.code != Code::Disk);
         let at = seen.inventory.clock.system;
         RunDir::on_host(directory)?.write_dated(
             "rescue-kit.prom",
-            metrics().as_bytes(),
+            metrics(&findings).as_bytes(),
             0o644,
             at,
         )?;
@@ -53,7 +57,7 @@ pub(super) fn inspect(
             cause,
             version: env!("CARGO_PKG_VERSION"),
         })),
-        Output::Prometheus => document(&metrics()),
+        Output::Prometheus => document(&metrics(&seen.findings)),
     }
     let attention = seen
         .findings
