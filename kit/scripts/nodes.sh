@@ -19,8 +19,11 @@ shift 2
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# Removes control characters, which could change the terminal: also those of C1 in UTF-8.
-plain() { LC_ALL=C sed "$(printf 's/[\001-\010\013-\037\177]//g; :a\ns/\302[\200-\237]//g; ta')"; }
+# A node could ask for the password of another one, and read the keyboard.
+exec </dev/null
+
+# Keeps printable ASCII only. Other bytes could change the terminal, also if they come in two parts.
+plain() { LC_ALL=C sed 's/[^[:print:][:blank:]]/?/g'; }
 
 # on HOST WORD...: runs the words as one command on the host.
 on() {
@@ -76,7 +79,7 @@ dead='' alive=''
 for host; do
 	echo "== $host: inspect" >&2
 	on "$host" sh -c 'umask 022 && cat >"$0.new" && chmod 755 "$0.new" && mv "$0.new" "$0"' "$program" <"$kit/rescue-kit"
-	seen=$(on "$host" "$program" inspect --output json </dev/null) || [ $? -eq 3 ]
+	seen=$(on "$host" "$program" inspect --output json) || [ $? -eq 3 ]
 	case $seen in
 	*'"identity":"absent"'*) dead="$dead $host" ;;
 	*) alive="$alive $host" ;;
@@ -86,7 +89,7 @@ for host in $dead $alive; do
 	echo "== $host: run" >&2
 	status=0
 	# shellcheck disable=SC2086 # These are several flags.
-	shown "$host" sh -c "$rescue" sh "$program" "$operator" "$ticket" ${RESCUE_FLAGS:-} </dev/null || status=$?
+	shown "$host" sh -c "$rescue" sh "$program" "$operator" "$ticket" ${RESCUE_FLAGS:-} || status=$?
 	fetch_audits "$host"
 	if [ "$status" -ne 0 ]; then
 		echo "nodes: stopped at $host, where \`run\` ended with $status; the nodes after it are unchanged" >&2
@@ -95,5 +98,5 @@ for host in $dead $alive; do
 done
 for host; do
 	echo "== $host: verify" >&2
-	shown "$host" "$program" verify </dev/null
+	shown "$host" "$program" verify
 done

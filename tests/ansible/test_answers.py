@@ -32,6 +32,12 @@ class AnswersOfNodes(unittest.TestCase):
         with self.assertRaisesRegex(AnsibleActionFail, "negative size"):
             rescue_kit.unpacked(base64.b64encode(archive))
 
+    def test_files_that_overlap_are_refused(self):
+        size = tarfile.TarInfo.create_pax_global_header({"size": "10000"})
+        archive = gzip.compress(size + b"".join(tarfile.TarInfo(name).tobuf() for name in "abc") + bytes(12000))
+        with self.assertRaisesRegex(AnsibleActionFail, "overlap"):
+            rescue_kit.unpacked(base64.b64encode(archive))
+
     def test_countless_global_headers_are_refused(self):
         headers = tarfile.TarInfo.create_pax_global_header({str(number): "" for number in range(100)})
         archive = gzip.compress(headers + tarfile.TarInfo("stdout").tobuf() + bytes(1024))

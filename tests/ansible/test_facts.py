@@ -40,3 +40,7 @@ class CachedFacts(unittest.TestCase):
                     self.assertIn("cannot read /named", play(f"rescue_kit.node.{book}"))
             play("remember.yml")
             self.assertIn("has set the fact rescue_kit_binary", play("rescue_kit.node.plan", "--skip-tags=always"))
+            pathlib.Path(home, "remember.yml").write_text(REMEMBER.replace("rescue_kit_binary", "ansible_control_path"))
+            play("remember.yml", "--flush-cache")
+            self.assertIn("has set the fact control_path", play("rescue_kit.node.plan", "--skip-tags=always"))
+            self.assertIn("without_start_at_task", play("rescue_kit.node.rescue", "--flush-cache", "--start-at-task=Request*"))

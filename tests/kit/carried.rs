@@ -2,14 +2,17 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use super::Bench;
 use crate::harness::{Node, other, run};
 
 /// Stand-ins for ssh and systemd, which run the command here.
 const PROGRAMS: [(&str, &str); 3] = [
-    ("ssh", r#"for line; do :; done; exec sh -c "$line""#),
+    (
+        "ssh",
+        r#"[ ! /dev/stdin -ef keyboard ] || rm keyboard; printf '\302'>&2; for line; do :; done; exec sh -c "$line""#,
+    ),
     ("systemctl", "exit 3"),
     (
         "systemd-run",
@@ -39,9 +42,14 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
             .env("PATH", format!("{}:/usr/bin:/bin", bin.display()))
             .env("RESCUE_KIT_PATH", bench.path("on-node"))
             .env("RESCUE_KIT_ROOT", &node.root)
-            .stdin(Stdio::null())
+            .stdin(fs::File::create(bench.path("keyboard")).unwrap())
             .output()
             .unwrap();
+        assert!(
+            bench.path("keyboard").exists(),
+            "a node could read the keyboard"
+        );
+        assert!(ran.stderr.is_ascii());
         let said = String::from_utf8_lossy(&ran.stdout).into_owned();
         assert!(
             ran.status.success(),

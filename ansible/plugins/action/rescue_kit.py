@@ -82,7 +82,7 @@ class ActionModule(ActionBase):
         result = super().run(tmp, task_vars)
         self.options = self.validate_argument_spec(ARGUMENTS)[1]
         self.host = task_vars["inventory_hostname"]
-        refuse_overriding_facts(task_vars.get("ansible_facts", {}))
+        refuse_facts(task_vars)
         command, flags = self.options["command"], self.options["flags"]
         # A condition of the task would put the requests of all nodes together once more, which takes seconds for hundreds.
         if self.options["stdin"] == {}:
@@ -184,11 +184,11 @@ class ActionModule(ActionBase):
         return self._low_level_execute_command(line, in_data=stdin)
 
 
-def refuse_overriding_facts(facts):
-    """With `--start-at-task`, Ansible gathers facts although a play says not to, and skips the play that clears them."""
-    for name in facts:
-        if name.startswith("rescue_kit_") or name in ("groups", "hostvars", "inventory_hostname", "play_hosts"):
-            raise AnsibleActionFail(f"the node has set the fact {printable(name)}, which overrides your variable; look at the node")
+def refuse_facts(variables):
+    """A node chooses its facts, which override variables, also those of the connection. The playbooks of this collection clear them."""
+    facts = sorted(set(variables.get("ansible_facts", {})) - {"discovered_interpreter_python"})
+    if facts and "rescue_kit_who" in variables:
+        raise AnsibleActionFail(f"the node has set the fact {printable(facts[0])}; run the whole playbook, which clears the facts first")
 
 
 def short_digest(content):
@@ -255,6 +255,8 @@ def unpacked(text):
             # A sparse file has few bytes in the archive and any number when it is read.
             if entry.isfile() and not entry.issparse():
                 files[entry.name.removeprefix("./")] = entry
+        if sum(entry.size for entry in files.values()) > len(content):
+            raise AnsibleActionFail("the files in the node's answer overlap; look at the node")
         return {name: tar.extractfile(entry).read() for name, entry in files.items()}
 
 
