@@ -12,6 +12,7 @@ use crate::cli::execution;
 use crate::cli::exit::Exit;
 use crate::cli::pages;
 use crate::cli::terminal::{document, stdout};
+use crate::host::parallel;
 use crate::ops::kit::verify::{self, Verified};
 use crate::ops::kit::{self, BINARY, Built, ExistingKit, File};
 use crate::pki::file_signature;
@@ -38,7 +39,7 @@ pub(super) fn kit(context: &Context, command: &Kit) -> Result<Exit, Failure> {
 }
 
 pub(super) fn completions(context: &Context, shell: Shell) -> Exit {
-    let text = pages::completions(shell);
+    let [text] = pages::completions([shell]);
     if context.json() {
         context.answer("completions", None, false, json!({ "text": text }));
     } else {
@@ -84,26 +85,33 @@ fn build(context: &Context, args: &KitBuild) -> Result<Exit, Failure> {
 
 /// The binary, the man pages and the completions. All other files of a kit are compiled in.
 fn files(binary: Option<&Path>) -> Result<Vec<File>, Failure> {
-    // A link of another user could lead to a private key, and everybody can read a kit.
-    binary.map_or(Ok(()), config::refuse_changeable)?;
-    let binary = config::bounded(binary.unwrap_or_else(|| Path::new(RUNNING)), LARGEST)?;
-    let mut files = vec![File::program(BINARY, binary)];
-    files.extend(pages()?);
+    let (pages, program) = parallel::both(pages, || program(binary));
+    let mut files = pages?;
+    files.push(program?);
     Ok(files)
 }
 
+fn program(binary: Option<&Path>) -> Result<File, Failure> {
+    let binary = match binary {
+        None => std::fs::read(RUNNING)
+            .map_err(|error| Failure::unreadable(Path::new(RUNNING), &error))?,
+        Some(path) => {
+            // A link of another user could lead to a private key, and everybody can read a kit.
+            config::refuse_changeable(path)?;
+            config::bounded(path, LARGEST)?
+        },
+    };
+    Ok(File::program(BINARY, binary))
+}
+
 fn pages() -> Result<Vec<File>, Failure> {
-    let mut files = Vec::new();
-    for (shell, name) in [
-        (Shell::Bash, "rescue-kit.bash"),
-        (Shell::Fish, "rescue-kit.fish"),
-        (Shell::Zsh, "_rescue-kit"),
-    ] {
-        files.push(File::new(
-            format!("completions/{name}"),
-            pages::completions(shell),
-        ));
-    }
+    let scripts = pages::completions([Shell::Bash, Shell::Fish, Shell::Zsh]);
+    let scripts = ["rescue-kit.bash", "rescue-kit.fish", "_rescue-kit"]
+        .into_iter()
+        .zip(scripts);
+    let mut files: Vec<File> = scripts
+        .map(|(name, text)| File::new(format!("completions/{name}"), text))
+        .collect();
     let pages = pages::man()
         .map_err(|error| Failure::new(Exit::Bug, format!("cannot write man pages: {error}"), ""))?;
     files.extend(
@@ -147,9 +155,10 @@ fn verify(
 ) -> Result<Exit, Failure> {
     let directory = directory.map_or_else(own_directory, |named| Ok(named.to_path_buf()))?;
     let signer = signer.map(public_key).transpose()?;
-    let mut own = pages()?;
-    own.extend(kit::contents());
-    let verified = verify::verify(&directory, signer.as_deref(), context.binary(), &own)?;
+    let (pages, (kit, mut own)) =
+        parallel::both(pages, || (verify::compare(&directory), kit::contents()));
+    own.extend(pages?);
+    let verified = verify::verify(kit?, signer.as_deref(), context.binary(), &own)?;
     if context.json() {
         context.answer("kit", None, false, &verified);
     } else {

@@ -12,12 +12,17 @@ use crate::cli::examples;
 
 const NAME: &str = "rescue-kit";
 
-pub(super) fn completions(shell: Shell) -> String {
-    let (mut command, mut out) = (examples::command(), Vec::new());
+pub(super) fn completions<const N: usize>(shells: [Shell; N]) -> [String; N] {
+    let mut command = examples::command();
+    shells.map(|shell| script(&mut command, shell))
+}
+
+fn script(command: &mut Command, shell: Shell) -> String {
+    let mut out = Vec::new();
     match shell {
-        Shell::Bash => generate(shells::Bash, &mut command, NAME, &mut out),
-        Shell::Fish => generate(shells::Fish, &mut command, NAME, &mut out),
-        Shell::Zsh => generate(shells::Zsh, &mut command, NAME, &mut out),
+        Shell::Bash => generate(shells::Bash, command, NAME, &mut out),
+        Shell::Fish => generate(shells::Fish, command, NAME, &mut out),
+        Shell::Zsh => generate(shells::Zsh, command, NAME, &mut out),
     }
     // For bash, clap_complete 4.6.11 writes the hyphen of `rescue-kit` in two ways, so the script would complete no command.
     String::from_utf8_lossy(&out).replace("rescue__subcmd__kit", "rescue__kit")

@@ -237,14 +237,38 @@ pub fn verify(bytes: &[u8], signer: Option<&[u8]>) -> Result<Verified, AuditErro
     })
 }
 
+/// What a run recorded about the node.
+struct Recorded<'a> {
+    begin: &'a Begin,
+    before: Inventory,
+    after: Option<Inventory>,
+    verification: Option<Verification>,
+}
+
+impl<'a> Recorded<'a> {
+    fn of(run: &'a Run) -> Result<Self, AuditError> {
+        let invalid = |why: &str| AuditError::Invalid(why.to_owned());
+        Ok(Self {
+            begin: journal::begin(run.records())
+                .ok_or_else(|| invalid("the journal has no beginning"))?,
+            before: stored(run, run_dir::BEFORE)?
+                .ok_or_else(|| invalid("the run has no inventory"))?,
+            after: stored(run, run_dir::AFTER)?,
+            verification: stored(run, run_dir::VERIFICATION)?,
+        })
+    }
+}
+
 /// All files that the checksums cover, sorted by name.
 fn contents(run: &Run, profile: &Profile) -> Result<Vec<Entry>, AuditError> {
-    let begin = journal::begin(run.records())
-        .ok_or_else(|| AuditError::Invalid("the journal has no beginning".to_owned()))?;
-    let before: Inventory = stored(run, run_dir::BEFORE)?
-        .ok_or_else(|| AuditError::Invalid("the run has no inventory".to_owned()))?;
-    let after: Option<Inventory> = stored(run, run_dir::AFTER)?;
-    let verification: Option<Verification> = stored(run, run_dir::VERIFICATION)?;
+    let recorded = Recorded::of(run)?;
+    let html = report(run, profile, &recorded);
+    let Recorded {
+        begin,
+        before,
+        after,
+        ..
+    } = recorded;
     let diff = after.as_ref().map(|after| diff::between(&before, after));
     let mut entries = Vec::new();
     for (name, stored) in [
@@ -268,14 +292,6 @@ fn contents(run: &Run, profile: &Profile) -> Result<Vec<Entry>, AuditError> {
     if let Some(after) = &after {
         certificates("after", after, &mut entries);
     }
-    let html = report(
-        run,
-        begin,
-        profile,
-        &before,
-        after.as_ref(),
-        verification.as_ref(),
-    );
     entries.push(file("report.html", html.into_bytes()));
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(entries)
@@ -283,21 +299,12 @@ fn contents(run: &Run, profile: &Profile) -> Result<Vec<Entry>, AuditError> {
 
 /// Only `report.html`.
 pub fn html(run: &Run, profile: &Profile) -> Result<String, AuditError> {
-    let contents = contents(run, profile)?;
-    let found = contents.iter().find(|entry| entry.name == "report.html");
-    Ok(found
-        .map(|entry| String::from_utf8_lossy(&entry.bytes).into_owned())
-        .unwrap_or_default())
+    Ok(report(run, profile, &Recorded::of(run)?))
 }
 
-fn report(
-    run: &Run,
-    begin: &Begin,
-    profile: &Profile,
-    before: &Inventory,
-    after: Option<&Inventory>,
-    verification: Option<&Verification>,
-) -> String {
+fn report(run: &Run, profile: &Profile, recorded: &Recorded) -> String {
+    let (begin, before) = (recorded.begin, &recorded.before);
+    let (after, verification) = (recorded.after.as_ref(), recorded.verification.as_ref());
     let findings = finding::findings(before, profile, RenewBefore::of_layout(profile));
     let cause = finding::cause(&findings, profile);
     let left = after

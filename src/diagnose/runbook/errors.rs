@@ -1,5 +1,7 @@
 //! Finds known errors of kubectl, the kubelet, the API server, etcd and others in a text.
 
+use std::sync::LazyLock;
+
 use serde::Serialize;
 
 use super::commands;
@@ -49,13 +51,20 @@ fn entries() -> impl Iterator<Item = &'static str> {
 /// The known errors in a text, causes first, each with the patterns that match. Ignores case and white space. Of two patterns
 /// that match the same part, the first in `errors.txt` counts.
 pub fn matches(text: &str) -> Vec<Entry> {
+    // A verdict asks once for each check that failed.
+    static KNOWN: LazyLock<Vec<(&str, Vec<&str>)>> =
+        LazyLock::new(|| entries().map(|known| (known, patterns(known))).collect());
     let text = Text::of(text);
     let mut taken: Vec<(usize, usize)> = Vec::new();
     let mut found = Vec::new();
-    for known in entries() {
-        let mut patterns = patterns(known);
+    for (known, patterns) in KNOWN.iter() {
+        let mut patterns = patterns.clone();
         let mut first = usize::MAX;
         patterns.retain(|says| {
+            let word = says.split([' ', '*']).next().unwrap_or_default();
+            if !text.normalized.contains(&word.to_lowercase()) {
+                return false;
+            }
             let mut spans = text.spans(&normalized(says));
             spans.retain(|span| {
                 !taken

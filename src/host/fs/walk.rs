@@ -46,16 +46,23 @@ pub(super) enum Resolver {
 impl Resolver {
     /// Tries `openat2` once. An old kernel answers ENOSYS, an old seccomp filter EPERM.
     pub(super) fn detect(root: BorrowedFd<'_>) -> Self {
-        match by_kernel(root, Path::new("/")) {
+        match by_kernel(root, Path::new("/"), OFlags::DIRECTORY) {
             Ok(_) => Self::Kernel,
             Err(_) => Self::Steps,
         }
     }
 
+    /// Whether one system call shows that a path exists and has neither a link nor `..`.
+    pub(super) fn is_real(self, root: BorrowedFd<'_>, path: &Path) -> bool {
+        self == Self::Kernel
+            && path.components().all(|part| part != Component::ParentDir)
+            && by_kernel(root, path, OFlags::empty()).is_ok()
+    }
+
     /// Opens a directory as a handle, following links.
     pub(super) fn directory(self, root: BorrowedFd<'_>, path: &Path) -> Result<OwnedFd, Errno> {
         if self == Self::Kernel {
-            match by_kernel(root, path) {
+            match by_kernel(root, path, OFlags::DIRECTORY) {
                 // A link, or a concurrent rename that raced with a `..`.
                 Err(Errno::LOOP | Errno::AGAIN | Errno::INTR) => {},
                 other => return other,
@@ -214,11 +221,11 @@ impl Parents<'_> {
     }
 }
 
-fn by_kernel(root: BorrowedFd<'_>, path: &Path) -> Result<OwnedFd, Errno> {
+fn by_kernel(root: BorrowedFd<'_>, path: &Path, kind: OFlags) -> Result<OwnedFd, Errno> {
     rustix::fs::openat2(
         root,
         path,
-        OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC,
+        OFlags::PATH | OFlags::CLOEXEC | kind,
         Mode::empty(),
         ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS,
     )

@@ -61,7 +61,7 @@ impl List {
 }
 
 pub(super) fn text(files: &[File]) -> String {
-    let line = |file: &File| format!("{}  {}\n", Digest::of(&file.bytes), file.name);
+    let line = |file: &File| format!("{}  {}\n", file.sha256, file.name);
     files.iter().map(line).collect()
 }
 

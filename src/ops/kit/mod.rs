@@ -30,16 +30,19 @@ const MANUAL: &str = "rescue-kit.md";
 pub struct File {
     /// The path in the kit, with at most one directory.
     pub name: String,
-    pub bytes: Vec<u8>,
+    bytes: Vec<u8>,
+    sha256: Digest,
     /// Whether the file is executable.
     pub runs: bool,
 }
 
 impl File {
     pub fn new(name: impl Into<String>, bytes: impl Into<Vec<u8>>) -> Self {
+        let bytes = bytes.into();
         Self {
             name: name.into(),
-            bytes: bytes.into(),
+            sha256: Digest::of(&bytes),
+            bytes,
             runs: false,
         }
     }

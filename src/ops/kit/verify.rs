@@ -41,21 +41,38 @@ pub struct Fault {
     pub what: String,
 }
 
-/// Checks the kit in a directory. `signer` is the expected public key, `running` the digest of the running program, `own` the files
-/// that it would write. The result has all defects; an error means that there is no kit or the directory cannot be read.
-pub fn verify(
-    directory: &Path,
-    signer: Option<&[u8]>,
-    running: Option<Digest>,
-    own: &[File],
-) -> Result<Verified, KitError> {
+/// A kit whose files were compared with its list.
+pub struct Compared {
+    dir: RunDir,
+    list: List,
+    faults: Vec<Fault>,
+}
+
+/// Reads all files of the kit in a directory. An error means that there is no kit or the directory cannot be read.
+pub fn compare(directory: &Path) -> Result<Compared, KitError> {
     let dir = RunDir::on_host(directory)?;
     let list = List::of(&dir)?.ok_or_else(|| KitError::NoKit(directory.to_path_buf()))?;
-    let mut faults: Vec<Fault> = list
+    let faults = list
         .lines
         .iter()
         .filter_map(|line| fault(&dir, line.as_ref()))
         .collect();
+    Ok(Compared { dir, list, faults })
+}
+
+/// Finds all defects of a kit. `signer` is the expected public key, `running` the digest of the running program, `own` the files that
+/// it would write.
+pub fn verify(
+    kit: Compared,
+    signer: Option<&[u8]>,
+    running: Option<Digest>,
+    own: &[File],
+) -> Result<Verified, KitError> {
+    let Compared {
+        dir,
+        list,
+        mut faults,
+    } = kit;
     let listed: Vec<&(Digest, String)> = list.lines.iter().flatten().collect();
     let binary = listed.iter().find(|(_, name)| name == BINARY);
     let mut verified = Verified {
@@ -72,7 +89,7 @@ pub fn verify(
         verified
             .extra
             .iter()
-            .filter_map(|name| added(directory, name)),
+            .filter_map(|name| added(&dir.path(), name)),
     );
     faults.extend(signed(&dir, &list, signer, &mut verified));
     // Whoever changes a file can also write a new list. The same program writes the same files, and a signature vouches for others.
@@ -130,7 +147,7 @@ fn fault(dir: &RunDir, line: Option<&(Digest, String)>) -> Option<Fault> {
 /// Returns the defect of a listed file that differs from the one that the running program would write.
 fn changed(own: &File, listed: &[&(Digest, String)]) -> Option<Fault> {
     let mut named = listed.iter().filter(|(_, name)| *name == own.name);
-    let is_same = |(digest, _): &&(Digest, String)| *digest == Digest::of(&own.bytes);
+    let is_same = |(digest, _): &&(Digest, String)| *digest == own.sha256;
     (!named.next().is_some_and(is_same)).then(|| Fault {
         name: own.name.clone(),
         what: "is not the one that this program writes".to_owned(),

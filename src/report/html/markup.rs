@@ -48,20 +48,16 @@ impl Html {
 
     /// Wraps the fragment in an element with attributes.
     pub(super) fn with(self, element: &'static str, attributes: &[(&'static str, &str)]) -> Self {
-        let attributes: Vec<String> = attributes
-            .iter()
-            .map(|(name, value)| format!(" {name}=\"{}\"", escaped(value)))
-            .collect();
-        let attributes = attributes.concat();
-        let line = if matches!(element, "tr" | "section" | "div" | "li" | "g") {
-            "\n"
-        } else {
-            ""
-        };
-        Self(format!(
-            "{line}<{element}{attributes}>{}</{element}>",
-            self.0
-        ))
+        let mut out = String::with_capacity(self.0.len() + 64);
+        if matches!(element, "tr" | "section" | "div" | "li" | "g") {
+            out.push('\n');
+        }
+        out.extend(["<", element]);
+        for (name, value) in attributes {
+            out.extend([" ", name, "=\"", &escaped(value), "\""]);
+        }
+        out.extend([">", &self.0, "</", element, ">"]);
+        Self(out)
     }
 
     pub(super) fn into_string(self) -> String {

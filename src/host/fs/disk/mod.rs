@@ -280,6 +280,9 @@ impl Disk {
             let exists = self.kind(path)? != Observed::Absent;
             return Ok(exists.then(|| path.to_path_buf()));
         }
+        if self.resolver.is_real(self.handle(), path) {
+            return Ok(Some(path.components().collect()));
+        }
         let directory = |path: &Path| walk::walk(self.handle.as_fd(), path);
         match directory(path) {
             Ok((_, real)) => return Ok(Some(real)),
