@@ -348,3 +348,13 @@ fn ca_bundle_takes_cas_and_refuses_a_leaf() {
         .exits(5)
         .says("which is not a CA");
 }
+
+#[test]
+fn a_lost_ca_certificate_is_not_passed_over() {
+    let node = Node::real("p256", "fresh");
+    let stick = node.root.with_file_name("stick").display().to_string();
+    node.run(&["ca", "export", "--out", &stick]).exits(0);
+    fs::remove_file(node.path("/etc/kubernetes/pki/ca.crt")).unwrap();
+    let words = ["run", "--ca-from", &stick, "--only", "ca", "--yes"];
+    crate::means::refused(&node, &words, 5, "is missing or cannot be read");
+}

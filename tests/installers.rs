@@ -366,18 +366,43 @@ fn etcds_account_chooses_neither_its_ca_nor_its_names() {
         .exits(0);
         node
     };
+    for (script, code) in [
+        (
+            "cat ../ca.crt >ca.crt; rm ca.key; cat ../apiserver.crt >server.crt",
+            "RK0104",
+        ),
+        (": >ca.key; rm server.key", "RK0105"),
+    ] {
+        let node = prepared(&format!("{script}; chown -R 998 ."));
+        let ran = node
+            .run(&["run", "--yes"])
+            .exits(5)
+            .says(code)
+            .says("csr generate");
+        let said = ran.stderr + &node.run(&["inspect"]).stdout;
+        assert!(
+            !said.contains("put the") && !said.contains("restore the key"),
+            "{said}"
+        );
+    }
     let node = prepared(
-        "cat ../ca.crt >ca.crt; rm ca.key; cat ../apiserver.crt >server.crt; chown -R 998 .",
+        "openssl x509 -in ca.crt -badsig -out forged; mv forged ca.crt; chown 998 . ca.crt",
     );
-    crate::means::refused(&node, &["run", "--yes"], 5, "has its key elsewhere");
-    let node = prepared(": >ca.key; rm server.key; chown -R 998 .");
-    crate::means::refused(&node, &["run", "--yes"], 5, "has its key elsewhere");
+    crate::means::refused(
+        &node,
+        &["ca", "renew", "etcd-ca", "--yes"],
+        5,
+        "has no valid signature",
+    );
     for rights in [
         "chgrp 998 server.*; chmod 660 server.*",
         "chown -R 997 ../..; chgrp 998 server.*; chmod 660 server.*",
         "chown 998 . server.*",
     ] {
         let node = prepared(&format!("cat ../apiserver.crt >server.crt; {rights}"));
+        node.run(&["plan"])
+            .prints("loses names that another account")
+            .prints("kubernetes.default");
         node.run(&["run", "--yes"]).exits(0);
         let cert = crate::means::x509(
             &node.path("/etc/kubernetes/pki/etcd/server.crt"),
@@ -464,9 +489,11 @@ fn a_link_of_etcds_account_does_not_lead_the_signer_to_the_clusters_ca() {
     let sign = format!(
         "csr sign {stick} --profile kubespray --ca-cert {ssl}/ca.pem --ca-key {ssl}/ca-key.pem"
     );
-    node.run(&sign.split(' ').collect::<Vec<_>>())
-        .exits(5)
-        .says(ESCAPES);
+    for sign in [&sign, &sign.replace(" /", " /proc/../")] {
+        node.run(&sign.split(' ').collect::<Vec<_>>())
+            .exits(5)
+            .says(ESCAPES);
+    }
 }
 
 #[test]

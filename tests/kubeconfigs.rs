@@ -248,3 +248,26 @@ fn around_value(line: &str) -> [&str; 2] {
             .unwrap_or(line.len() - start);
     [&line[..start], &line[end..]]
 }
+
+#[test]
+fn a_kubeconfig_that_gets_its_first_key_is_closed_to_others() {
+    for change in [
+        "/client-key-data/d",
+        "s,client-key-data.*,client-key: admin.key,",
+    ] {
+        let node = Node::real("p256", "expired");
+        let shell = |script: &str| {
+            crate::harness::other("sh", &["-ec", script], &node.path("/etc/kubernetes"))
+                .exits(0)
+                .stdout
+        };
+        shell(&format!(
+            "sed -i '{change}' admin.conf; chmod 644 admin.conf"
+        ));
+        node.run(&["run", "--yes"]).exits(0);
+        assert_eq!(
+            shell("grep -q client-key-data admin.conf; stat -c %a admin.conf"),
+            "600\n"
+        );
+    }
+}

@@ -175,7 +175,7 @@ pub enum Command {
         /// json` of each, or with the reason why there is none, in HOST.json
         #[arg(long, value_name = "DIR", conflicts_with = "renew_before")]
         from: Option<PathBuf>,
-        /// Also write the metrics to rescue-kit.prom in this directory of node exporter, atomically
+        /// Also write the metrics to rescue-kit.prom in this directory of node exporter, without findings about disks
         #[arg(long, value_name = "DIR", conflicts_with = "from")]
         metrics_to: Option<PathBuf>,
     },

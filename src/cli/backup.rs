@@ -176,7 +176,11 @@ fn restore(
         )
     } else {
         config::refuse_foreign_place(archive)?;
-        config::refuse_changeable(archive)?;
+        // The operator cannot check keys by reading them, so a copy of this copy would be no safer.
+        config::refuse_changeable(archive).map_err(|failure| {
+            let hint = "restore a backup that this node made: rescue-kit backup list";
+            Failure::new(failure.ending.exit, failure.text, hint)
+        })?;
         (restore::read_copy(&target, Path::new(&path))?, None)
     };
     let _lock = target.lock()?;

@@ -209,9 +209,8 @@ pub(super) fn with_options(
 }
 
 pub(super) fn audit_key(path: &Path) -> Result<AuditKey, Failure> {
-    // Somebody else's key could sign other audits, too.
-    config::refuse_of_users(path)?;
-    let text = zeroize::Zeroizing::new(config::bounded(path, 1 << 20)?);
+    // Whoever has the key can sign other audits and kits, too.
+    let text = secret::own(path)?;
     AuditKey::load(&text).map_err(|error| {
         let hint = "use an unencrypted Ed25519 key: ssh-keygen -t ed25519 -N '' -f FILE";
         Failure::new(Exit::Refused, format!("{} {error}", path.display()), hint)

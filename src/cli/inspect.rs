@@ -16,11 +16,12 @@ use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::diagnose::listing::{self, Row};
 use crate::diagnose::remedy::Remedy;
-use crate::host::fs::RunDir;
+use crate::host::fs::{RunDir, StoreError};
 use crate::node::inventory::{KeyPairState, Scope};
 use crate::node::live_state::Live;
 use crate::ops::inspect::{Inspection, inspect_node};
 use crate::pki::digest::Digest;
+use crate::pki::utc::Utc;
 use crate::report::{html, prometheus, text};
 
 pub(super) fn inspect(
@@ -39,13 +40,7 @@ pub(super) fn inspect(
         // In the sandbox of the unit, every disk is read-only. node exporter reports on the disks itself.
         let mut findings = seen.findings.clone();
         findings.retain(|finding| finding.code != Code::Disk);
-        let at = seen.inventory.clock.system;
-        RunDir::on_host(directory)?.write_dated(
-            "rescue-kit.prom",
-            metrics(&findings).as_bytes(),
-            0o644,
-            at,
-        )?;
+        write_metrics(directory, &metrics(&findings), seen.inventory.clock.system)?;
     }
     match context.global.output {
         Output::Human => stdout(&page(context, &seen, renew_before)),
@@ -67,6 +62,19 @@ pub(super) fn inspect(
         Exit::Attention
     } else {
         Exit::Done
+    })
+}
+
+fn write_metrics(directory: &Path, text: &str, at: Utc) -> Result<(), Failure> {
+    let written =
+        RunDir::on_host(directory)?.write_dated("rescue-kit.prom", text.as_bytes(), 0o644, at);
+    written.map_err(|error| {
+        let is_replaced = matches!(error, StoreError::Sync { .. });
+        let mut failure = Failure::from(error);
+        if is_replaced {
+            (failure.ending.exit, failure.ending.changed) = (Exit::Stuck, true);
+        }
+        failure
     })
 }
 

@@ -13,6 +13,7 @@ use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
 use crate::cli::terminal::{prompt, stderr};
 use crate::host::encryption::{self, EncryptionError, Keys, Readers};
+use crate::host::fs::is_descriptor;
 use crate::ops::copies::Elsewhere;
 use crate::report::text::labelled;
 
@@ -70,10 +71,25 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     Ok(bytes)
 }
 
+/// Reads a secret that nobody else may have chosen, or read on a removable disk.
+pub(super) fn own(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    refuse_exposed(path)?;
+    read(path)
+}
+
+fn refuse_exposed(path: &Path) -> Result<(), Failure> {
+    if is_open(path) {
+        return Ok(());
+    }
+    config::refuse_changeable(path).map_err(|failure| {
+        let hint = "others may know this secret; keep a new one in your own directory, or carry it encrypted and name: <(age -d FILE)";
+        Failure::new(failure.ending.exit, failure.text, hint)
+    })
+}
+
 /// Whether a path stands for stdin or another open descriptor.
 fn is_open(path: &Path) -> bool {
-    let is_descriptor = |open| path.parent() == Some(Path::new(open));
-    path == Path::new("-") || ["/dev/fd", "/proc/self/fd"].into_iter().any(is_descriptor)
+    path == Path::new("-") || is_descriptor(path)
 }
 
 /// Who can decrypt the copies, according to `--encrypt-to`.
@@ -82,14 +98,17 @@ pub(super) fn readers(context: &Context, args: &CopyArgs) -> Result<Option<Reade
         return Ok(None);
     };
     if to == "passphrase" {
-        if let Some(path) = args
-            .passphrase_file
-            .as_deref()
-            .filter(|path| !is_open(path))
-        {
-            config::refuse_changeable(path)?;
+        let file = args.passphrase_file.as_deref();
+        file.map_or(Ok(()), refuse_exposed)?;
+        let passphrase = passphrase(context, file, "the copies")?;
+        if passphrase.trim().is_empty() {
+            let text = "the passphrase of the copies is empty, so everybody could read them";
+            return Err(Failure::new(
+                Exit::Refused,
+                text,
+                "check the file or the command behind --passphrase-file",
+            ));
         }
-        let passphrase = passphrase(context, args.passphrase_file.as_deref(), "the copies")?;
         return Ok(Some(Readers::with_passphrase(&passphrase)));
     }
     let text = if to.starts_with("age1") || to.starts_with("ssh-") {

@@ -103,6 +103,9 @@ pub struct AuthorityState {
     pub key: Observed<KeyFacts>,
     /// The CA is run elsewhere, so its key is not expected on this node.
     pub external: bool,
+    /// Another account can change the certificate or the place of the key, and no key here shows that the certificate is the CA's own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_planted: bool,
     /// Other files with the CA's certificate, named by flags or kubeconfigs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<PathBuf>,

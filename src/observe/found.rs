@@ -25,10 +25,14 @@ const MOST_BYTES: u64 = 2 << 20;
 /// How many certificates in files of a user are reported. Each becomes a line, and several metrics.
 const MOST_CERTS: usize = 50;
 
+/// How much of a user's files is reported, by [`weight`]. Ansible and `inspect --from` refuse results of several megabytes.
+const MOST_REPORTED: usize = 96 << 10;
+
 /// What may still be searched below a directory.
 struct Bounds {
     left: usize,
     certs: usize,
+    reported: usize,
     /// How many bytes may still be read; no file may be larger.
     bytes: u64,
     /// A user can put a link to any file here, so files are read with the user's rights, and what cannot be read is left out.
@@ -53,6 +57,7 @@ pub(super) fn search(
                 Bounds {
                     left: MOST,
                     certs: MOST_CERTS,
+                    reported: MOST_REPORTED,
                     bytes: MOST_BYTES,
                     is_of_user: true,
                 }
@@ -60,6 +65,7 @@ pub(super) fn search(
                 Bounds {
                     left: usize::MAX,
                     certs: usize::MAX,
+                    reported: usize::MAX,
                     bytes: u64::MAX,
                     is_of_user: false,
                 }
@@ -93,7 +99,8 @@ fn search_below(
             Kind::File if !owned.contains(path.as_path()) => match classify(reader, path, bounds) {
                 Err(_) if bounds.is_of_user => {},
                 classified => {
-                    let classified = classified?;
+                    let classified = classified?.filter(|one| weight(one) <= bounds.reported);
+                    bounds.reported -= classified.as_ref().map_or(0, weight);
                     let chain = classified.iter().filter_map(|one| one.chain.present());
                     bounds.certs -= chain.map(Vec::len).sum::<usize>().min(bounds.certs);
                     found.extend(classified);
@@ -103,6 +110,16 @@ fn search_below(
         }
     }
     Ok(())
+}
+
+/// The bytes that the owner of a file chooses in a report, which names the path several times for each certificate.
+fn weight(found: &Found) -> usize {
+    let path = 4 * found.path.as_os_str().len();
+    match &found.chain {
+        Observed::Present(chain) => chain.iter().map(|cert| path + cert.der.len()).sum(),
+        Observed::Unknown(why) => path + 4 * why.len(),
+        Observed::Absent => path,
+    }
 }
 
 fn classify(

@@ -24,7 +24,9 @@ use crate::node::inventory::{
 };
 use crate::node::kubeconfig::{Kubeconfig, Material};
 use crate::node::location::{Observed, Place};
-use crate::node::profile::{Credential, CredentialAt, KeyPair, OneOrMany, Profile, source};
+use crate::node::profile::{
+    Credential, CredentialAt, ETCD_CAS, KeyPair, OneOrMany, Profile, source,
+};
 use crate::node::template;
 use crate::pki::cert::Cert;
 use crate::pki::cert_template::Usage;
@@ -185,12 +187,13 @@ fn authorities(
         if reader.is_odd(&cert_path) {
             chain = Observed::Unknown(FORM.to_owned());
         }
-        let state = AuthorityState {
+        let mut state = AuthorityState {
             id: id.clone(),
             cert_path,
             key_path,
             chain,
             external: authority.external && key == Observed::Absent,
+            may_be_planted: false,
             key,
             copies: Vec::new(),
             signing: Vec::new(),
@@ -198,14 +201,11 @@ fn authorities(
             keys: Vec::new(),
             aliases: Vec::new(),
         };
+        state.may_be_planted = writers.may_have_planted(&state);
         match all.iter_mut().find(|known| is_one(writers, known, &state)) {
             Some(known) => known.aliases.push(state.id),
             None => all.push(state),
         }
-    }
-    for ca in &mut all {
-        // No hint may ask for a key in a place that another account has prepared.
-        ca.external = ca.external || ca.pairs() != Some(true) && writers.has_other(&ca.key_path);
     }
     Ok(all)
 }
@@ -258,7 +258,8 @@ fn copies(
             authority
                 .cert()
                 .is_some_and(|own| certs.iter().any(|cert| cert.der == own.der))
-                && (writers.may_claim(authority, &path) || is_only_for_etcd(&path, facts))
+                && (writers.may_claim(authority, &path)
+                    || ETCD_CAS.contains(&authority.id.as_str()) && is_only_for_etcd(&path, facts))
         };
         for authority in authorities.iter_mut().filter(holds) {
             if is_known_file(reader, authority, &path)? {

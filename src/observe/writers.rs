@@ -5,6 +5,7 @@ use std::path::Path;
 
 use crate::host::fs::{Disk, Rights};
 use crate::node::inventory::{AuthorityState, CredentialState};
+use crate::pki::crypto;
 
 #[derive(Clone, Copy)]
 pub(super) struct Writers<'a> {
@@ -19,7 +20,7 @@ impl Writers<'_> {
     }
 
     /// Whether another account than root can change or create a file.
-    pub(super) fn has_other(self, path: &Path) -> bool {
+    fn has_other(self, path: &Path) -> bool {
         matches!(self.of(path), Some(Rights::User { .. }))
     }
 
@@ -32,6 +33,19 @@ impl Writers<'_> {
     /// Whether a file that holds the certificate of this CA counts as its copy.
     pub(super) fn may_claim(self, ca: &AuthorityState, file: &Path) -> bool {
         ca.pairs() == Some(true) || self.decides(&ca.cert_path, file)
+    }
+
+    /// Whether another account may have made the certificate of a CA, or prepared the place of its missing key.
+    pub(super) fn may_have_planted(self, ca: &AuthorityState) -> bool {
+        match ca.cert().filter(|_| ca.pairs() == Some(true)) {
+            None => self.has_other(&ca.key_path),
+            // Everybody can put the CA's public key into a certificate.
+            Some(cert) => {
+                cert.self_issued()
+                    && self.has_other(&ca.cert_path)
+                    && crypto::verify(cert, cert).is_err()
+            },
+        }
     }
 
     /// Whether an account without the CA's key may have chosen the subject and the names of a certificate.

@@ -20,9 +20,12 @@ pub(super) fn reason(
     inventory: &Inventory,
     policy: &Policy,
 ) -> Option<String> {
-    let old = authority.cert()?;
+    let old = authority.cert();
     if let Some(given) = policy.given.get(&authority.id) {
-        let is_new = given.chain.first().is_some_and(|cert| cert.der != old.der);
+        let is_new = given
+            .chain
+            .first()
+            .is_some_and(|cert| old.is_none_or(|old| cert.der != old.der));
         return is_new.then(|| "was renewed elsewhere (--ca-from)".to_owned());
     }
     match &policy.renewal {
@@ -32,7 +35,7 @@ pub(super) fn reason(
             .any(|id| authority.is(id))
             .then(|| "is renewed on demand".to_owned()),
         Renewal::Due => {
-            let ends = defect::validity(old, inventory.at, policy.renew_before)?;
+            let ends = defect::validity(old?, inventory.at, policy.renew_before)?;
             Some(ends.text(inventory.at))
         },
     }
@@ -59,7 +62,11 @@ pub(super) fn recipe(
         })
     };
     let Some(old) = authority.cert() else {
-        return refuse("cannot be read", "restore it from a backup");
+        let hint = "copy it from another node, or restore a backup: rescue-kit backup list";
+        return refuse(
+            "is missing or cannot be read, so it cannot be renewed",
+            hint,
+        );
     };
     let given = policy.given.get(&authority.id).map(|given| &given.chain);
     if let Some(new) = given.and_then(|chain| chain.first()) {
@@ -93,6 +100,11 @@ pub(super) fn recipe(
         return refuse(
             "is managed elsewhere",
             "have it renewed there: --ca-from DIR",
+        );
+    } else if authority.may_be_planted && authority.pairs() == Some(true) {
+        return refuse(
+            "has no valid signature of its own key, and another account can change it",
+            "copy it from another node, or restore a backup: rescue-kit backup list",
         );
     } else if !old.self_issued() {
         let hint =

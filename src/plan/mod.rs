@@ -365,10 +365,24 @@ pub fn reasons(
         let is_new = given.chain.first().map(|cert| &cert.der) != credential.cert().map(|c| &c.der);
         return Vec::from_iter(is_new.then(|| "was issued elsewhere".to_owned()));
     }
-    if let Some(rotation) = &policy.rotation {
-        let is_former = rotation.reissues(credential, inventory);
-        return Vec::from_iter(is_former.then(|| "is of the former CA".to_owned()));
+    let mut reasons = match &policy.rotation {
+        Some(rotation) if rotation.reissues(credential, inventory) => {
+            vec!["is of the former CA".to_owned()]
+        },
+        Some(_) => Vec::new(),
+        None => reasons_to_renew(credential, inventory, policy),
+    };
+    if !reasons.is_empty() {
+        reasons.extend(recipe::lost_names(credential, policy));
     }
+    reasons
+}
+
+fn reasons_to_renew(
+    credential: &CredentialState,
+    inventory: &Inventory,
+    policy: &Policy,
+) -> Vec<String> {
     let defects = defect::of_credential(credential, inventory, policy.renew_before);
     if credential.external || matches!(credential.placement, Placement::Delegated { .. }) {
         return Vec::new();
@@ -722,7 +736,17 @@ impl Draft {
             let is_new_ca_key = parts
                 .iter()
                 .any(|(_, source)| matches!(source, Source::Carried(_)));
+            // A kubeconfig without a key may be open to others.
+            let is_first_key = parts
+                .iter()
+                .any(|(slot, _)| matches!(slot, Slot::ClientKey | Slot::Pem))
+                && inventory
+                    .credential(credential)
+                    .is_some_and(|old| old.key.present().is_none());
             let meta = match &expect {
+                Observed::Present(old) if is_first_key && old.meta.mode & 0o044 != 0 => {
+                    MetaPlan::Create { mode, owner }
+                },
                 Observed::Present(old) if is_new_ca_key && !may_sign(old.meta.uid, inventory) => {
                     MetaPlan::Create { mode: 0o600, owner }
                 },

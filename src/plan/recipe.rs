@@ -194,6 +194,32 @@ pub fn asked_names<'a>(
     })
 }
 
+/// Says which names the new certificate lacks because another account may have planted the old one.
+pub(super) fn lost_names(credential: &CredentialState, policy: &Policy) -> Option<String> {
+    let old = credential.cert().filter(|_| credential.may_be_planted)?;
+    let wanted = credential.wanted.iter().map(|name| &name.san);
+    let hosts = policy
+        .templates
+        .get(&credential.id)
+        .into_iter()
+        .flat_map(|template| &template.hosts);
+    let kept: Vec<&San> = wanted
+        .chain(hosts)
+        .chain(asked_names(credential, policy))
+        .collect();
+    let lost = old
+        .sans
+        .iter()
+        .filter(|name| !kept.iter().any(|kept| kept.covers(name)));
+    let lost: Vec<String> = lost.map(ToString::to_string).collect();
+    (!lost.is_empty()).then(|| {
+        format!(
+            "loses names that another account may have chosen (--san keeps one): {:.500}",
+            lost.join(", ")
+        )
+    })
+}
+
 /// The certificate or template that the new certificate is based on, and the names to keep with a template.
 fn origin(
     credential: &CredentialState,

@@ -49,6 +49,17 @@ pub(super) fn why_unable_to_sign(
             };
             (Code::CaExpired, about(cert, text), remedy)
         },
+        // No hint may ask for a key in a place that another account has prepared.
+        Defect::KeyMissing if authority.may_be_planted => (
+            Code::CaKeyMissing,
+            about(key, text),
+            Remedy::RequestCertificates,
+        ),
+        Defect::KeyMismatch | Defect::KeyUnreadable(_) if authority.may_be_planted => (
+            Code::CaKeyUnusable,
+            about(key, text),
+            Remedy::RequestCertificates,
+        ),
         Defect::KeyMissing => {
             let remedy = Remedy::from("put the CA's key there for the rescue, whose backup keeps it until: rescue-kit runs prune --keep 0")
                 .or(Remedy::RequestCertificates);

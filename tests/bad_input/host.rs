@@ -241,3 +241,21 @@ fn a_root_without_a_control_plane_is_refused() {
         .says("/nowhere")
         .says("No such file or directory");
 }
+
+#[test]
+fn a_user_cannot_make_the_report_too_large_for_ansible() {
+    let node = Node::real("p256", "expired");
+    let script = r#"conf=$PWD/etc/kubernetes/admin.conf ca=$PWD/etc/kubernetes/pki/ca.crt
+        long=$(head -c 240 /dev/zero | tr '\0' '\1'); deep=home/jane/.kube/$long/$long/$long/$long
+        mkdir -p "$deep"; for name in $(seq 150); do : >"$deep/$long$name.crt"; done
+        chain=$(yes "$(cat "$ca")" | head -n $((300 * $(wc -l <"$ca"))) | base64 -w0)
+        { grep -v client-certificate-data "$conf"; echo "    client-certificate-data: $chain"; } >"$deep/$long"
+        chown -R 1000:1000 home/jane; chmod 755 . home"#;
+    other("sh", &["-ec", script], &node.root).exits(0);
+    let report = node.run(&["inspect", "--output", "json"]).exits(3).stdout;
+    assert!(
+        report.contains("/home/jane/") && report.len() < 1 << 20,
+        "{}",
+        report.len()
+    );
+}

@@ -99,6 +99,9 @@ fn a_passphrase_comes_from_a_file() {
         "--encrypt-to",
         "passphrase",
     ];
+    run(&create, Path::new("/dev/stdin"))
+        .exits(5)
+        .says("is empty");
     run(&create, &right).exits(0);
     let copy = only_copy(&aside);
     run(&["backup", "verify", &copy], &right)
@@ -147,7 +150,7 @@ fn who_can_read_the_copies_is_not_said_by_files_that_others_can_change() {
     let (to, said) = (aside.to_str().unwrap(), said.to_str().unwrap());
     for readers in [&["passphrase", "--passphrase-file", said][..], &[said]] {
         let words = [&["backup", "create", "--to", to, "--encrypt-to"], readers].concat();
-        node.run(&words).exits(5).says("can change");
+        node.run(&words).exits(5).says("can be changed");
     }
     assert_eq!(fs::read_dir(&aside).unwrap().count(), 1);
     // In a directory for all, any user can have moved a file of root's there, whose text he knows.

@@ -94,3 +94,13 @@ fn a_copy_of_what_was_on_a_stick_cannot_look_different_to_the_operator() {
         refused 'is a directory, not a backup' backup restore backup.tar --yes";
     with_stick("ext4", script);
 }
+
+#[test]
+fn no_signing_key_and_no_ca_for_a_bundle_is_taken_from_a_stick() {
+    let script = r#"ssh-keygen -q -t ed25519 -N '' -f key; cp key "$pki/ca.crt" stick
+        refused 'is on a removable disk' ca bundle stick/ca.crt
+        refused 'others may know this secret' run --all --yes --sign-key stick/key
+        cat key | rk run --all --yes --sign-key /dev/fd/3 3<&0
+        rk audit verify root/var/lib/rescue-kit/runs/*/audit.tar.gz --signer key.pub"#;
+    with_stick("ext4", script);
+}

@@ -872,7 +872,7 @@ fn what_the_operator_says_about_one_node_does_not_count_for_another() {
             &flags.split(' ').collect::<Vec<_>>(),
         )
     };
-    sign("--yes").exits(5).says("is one of several folders");
+    sign("--yes").exits(5).says("is in a subfolder");
     sign(&format!("--node cp1,cp2 --sha256 {other},{own}"))
         .exits(5)
         .says("does not have the given digest");

@@ -2,6 +2,15 @@
 
 use crate::control_plane::ControlPlane;
 
+/// Copies the waiting request, each time with 600 kB of line breaks, until one answer cannot hold all.
+const FLOOD: &str = r#"set -e; export KUBECONFIG=/etc/kubernetes/admin.conf; signer=kubernetes.io/kubelet-serving
+    text=$({ kubectl get csr --field-selector spec.signerName=$signer -o 'jsonpath={.items[0].spec.request}' | base64 -d
+        head -c 600000 /dev/zero | tr '\0' '\n'; } | base64 -w0)
+    for name in $(seq 24); do
+        echo '{"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": "a'$name'"},'
+        echo '"spec": {"signerName": "'$signer'", "usages": ["server auth"], "request": "'$text'"}}'
+    done | kubectl create --validate=false -f -"#;
+
 #[test]
 fn a_serving_certificate_is_approved_only_if_asked() {
     let lab = ControlPlane::one();
@@ -28,6 +37,7 @@ fn a_serving_certificate_is_approved_only_if_asked() {
     );
     lab.kit("cp1", &["run", "--yes"]).ok();
     assert!(!of_requests(".status.conditions[*].type").contains("Approved"));
+    lab.shell("cp1", FLOOD);
     lab.kit("cp1", &["run", "--yes", "--approve-serving"])
         .ok()
         .says("was approved");

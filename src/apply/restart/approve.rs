@@ -35,8 +35,7 @@ impl ProcessController<'_> {
         let node = self.inventory.node_name().unwrap_or_default();
         let found = self.wait(&wait, || {
             let kube = self.access().kube(ANSWER)?;
-            let mut waiting = cluster::waiting_requests(&kube)?;
-            waiting.remove(node).ok_or(GateError::NoRequest)
+            cluster::waiting_request(&kube, node)?.ok_or(GateError::NoRequest)
         });
         let seen = match found {
             Ok(Waited::Passed(request)) => self.decide(&request, node),

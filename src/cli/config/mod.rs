@@ -23,7 +23,7 @@ use crate::pki::cert_template::Template;
 use crate::pki::digest::Digest;
 use crate::pki::issue::SHORTEST_VALIDITY;
 use crate::pki::key::KeyAlgorithm;
-use crate::pki::name::quoted;
+use crate::pki::name::quoted_path;
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 use crate::plan::{Given, Policy, Renewal, Restart};
@@ -114,8 +114,10 @@ pub fn profile_choice(text: &str) -> Result<ProfileChoice, Failure> {
     if !text.contains('/') && !is_toml {
         return Ok(ProfileChoice::Named(text.to_owned()));
     }
-    instructions(text.as_ref())?;
-    profile_file(PathBuf::from(text))
+    Ok(ProfileChoice::Text {
+        path: PathBuf::from(text),
+        text: String::from_utf8_lossy(&instructions(text.as_ref())?).into_owned(),
+    })
 }
 
 /// Reads a profile file, which anybody may have written.
@@ -370,7 +372,7 @@ pub fn instructions(path: &Path) -> Result<Vec<u8>, Failure> {
         index + 1,
         path.display()
     );
-    let hint = format!("look at it: cat -v {}", quoted(&path.display().to_string()));
+    let hint = format!("look at it: cat -v {}", quoted_path(path));
     Err(Failure::new(Exit::Refused, text, hint))
 }
 
@@ -415,14 +417,6 @@ pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-/// Refuses what another user of this machine can change. Operators carry their own files on sticks.
-pub fn refuse_of_users(path: &Path) -> Result<(), Failure> {
-    if medium(path)? == Some(Medium::Stick) {
-        return Ok(());
-    }
-    refuse_changeable(path)
 }
 
 /// Refuses a file whose owner and mode do not tell who can change it.
@@ -470,7 +464,7 @@ fn refuse_disguised(root: &Path) -> Result<(), Failure> {
 
 /// The command that copies a file to the home directory. Of a directory, the regular files go into a new one.
 pub fn copy(path: &Path) -> String {
-    let name = quoted(&path.display().to_string());
+    let name = quoted_path(path);
     if path.is_dir() {
         format!("find {name} -maxdepth 1 -type f -exec cp -vt \"$(mktemp -d -p ~)\" {{}} +")
     } else {

@@ -419,6 +419,11 @@ fn authority_findings(
                 let remedy = format!("rescue-kit ca renew {}", authority.id).into();
                 (Code::CaExpiring, Severity::Warning, remedy)
             },
+            Defect::KeyMissing if authority.may_be_planted => (
+                Code::CaKeyMissing,
+                when_needed,
+                Remedy::RequestCertificates.or(leave_out()),
+            ),
             Defect::KeyMissing => {
                 let remedy = Remedy::from("restore the key from a backup")
                     .or("have certificates signed where the key is: rescue-kit csr generate --out DIR")

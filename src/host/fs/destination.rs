@@ -211,11 +211,10 @@ fn nearest(path: &Path) -> Result<Option<OwnedFd>, StoreError> {
     }
 }
 
-/// Whether the operator himself names an open file or a process.
-fn is_descriptor(path: &Path) -> bool {
-    ["/proc", "/dev/fd", "/dev/stdin"]
-        .iter()
-        .any(|start| path.starts_with(start))
+/// Whether a path names an open file of this process, such as `/dev/fd/3`.
+pub fn is_descriptor(path: &Path) -> bool {
+    let is_in = |open| path.parent() == Some(Path::new(open));
+    path == Path::new("/dev/stdin") || ["/dev/fd", "/proc/self/fd"].into_iter().any(is_in)
 }
 
 fn carried_link(path: &Path) -> StoreError {

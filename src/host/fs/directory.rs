@@ -120,7 +120,8 @@ impl Disk {
             uid,
             gid,
             source: error.into(),
-        })
+        })?;
+        sync_directory(open.as_fd(), directory)
     }
 
     /// Removes a directory if it is empty. Succeeds if it is absent; does not follow a link.

@@ -23,7 +23,7 @@ mod swap;
 mod together;
 mod walk;
 
-pub use destination::{Destination, medium, refuse_escape};
+pub use destination::{Destination, is_descriptor, medium, refuse_escape};
 pub use disk::Disk;
 pub use lock::{Holder, Lock};
 pub use rights::Rights;

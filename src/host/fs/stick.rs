@@ -12,7 +12,7 @@ use super::{StoreError, failed, retry};
 use crate::pki::utc::Utc;
 
 impl RunDir {
-    /// Writes a file atomically, with this mode and time. Does not sync its directory.
+    /// Writes a file atomically, with this mode and time.
     pub fn write_dated(
         &self,
         name: &str,

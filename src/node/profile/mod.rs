@@ -25,6 +25,9 @@ pub use secrets::InSecrets;
 
 pub const SCHEMA: u16 = 1;
 
+/// The ids of etcd's CAs in layouts. Mostly they are one.
+pub const ETCD_CAS: [&str; 2] = ["etcd-ca", "etcd-peer-ca"];
+
 /// The layout of a control plane's PKI.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]

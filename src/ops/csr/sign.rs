@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::host::clock::Stopwatch;
 use crate::host::fs::{RunDir, StoreError};
 use crate::host::parallel;
-use crate::node::profile::Profile;
+use crate::node::profile::{ETCD_CAS, Profile};
 use crate::ops::csr::files::{Files, Text};
 use crate::ops::csr::signed::{Cap, Row, Shown, Signed, State, Times};
 use crate::ops::csr::{CsrError, MANIFEST_LIMIT, PEM_LIMIT};
@@ -29,9 +29,6 @@ use crate::plan::csr_folder::{Entry, Issuer, MANIFEST, Manifest};
 
 /// How many seconds this machine's clock may be behind the requesting node's.
 const SKEW: i64 = 600;
-
-/// The ids of etcd's CAs in layouts. Mostly they are one.
-const ETCD_CAS: [&str; 2] = ["etcd-ca", "etcd-peer-ca"];
 
 /// How many requests outside of the manifest are named. One node must not be able to fill the answer for all.
 const MOST_UNNAMED: usize = 10;
@@ -234,8 +231,8 @@ impl Signing<'_> {
         let node = match self.nodes.first() {
             None if folder.is_empty() || self.many => return Ok(None),
             None => {
-                let why = "is one of several folders, and a worker on the way could have added it"
-                    .to_owned();
+                let why =
+                    "is in a subfolder, which a worker on the way could have added".to_owned();
                 return Err((
                     why,
                     "name the control planes: --node NAME,NAME; or, if no other node had the stick: --many",

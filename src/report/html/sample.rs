@@ -187,6 +187,7 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
         objects: BTreeMap::new(),
         owner: None,
         authorities: vec![AuthorityState {
+            may_be_planted: false,
             copies: Vec::new(),
             signing: Vec::new(),
             crowded: Vec::new(),

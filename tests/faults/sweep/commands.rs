@@ -24,7 +24,7 @@ const ROLLBACK: Option<&str> = Some("rollback");
 /// Three certificates in five places: a new file, a link, a key, a certificate, a kubeconfig.
 const RUN: &str = "run --only kubelet-client,etcd-healthcheck-client,scheduler.conf";
 
-pub(super) const COMMANDS: [Command; 33] = [
+pub(super) const COMMANDS: [Command; 35] = [
     Command {
         name: "run",
         prepare: |_| {},
@@ -99,10 +99,7 @@ pub(super) const COMMANDS: [Command; 33] = [
     Command {
         name: "backup restore",
         prepare: |world| {
-            done(world, "backup create");
-            let backups = fs::read_dir(world.path("root/var/lib/rescue-kit/backups")).unwrap();
-            let backup = backups.last().unwrap().unwrap().path();
-            fs::copy(backup, world.path("beside/backup.tar.gz")).unwrap();
+            backed_up(world, "beside/backup.tar.gz");
             fs::remove_file(world.path("root/etc/kubernetes/pki/etcd/server.key")).unwrap();
             fs::write(
                 world.path("root/etc/kubernetes/scheduler.conf"),
@@ -113,6 +110,25 @@ pub(super) const COMMANDS: [Command; 33] = [
         },
         line: "backup restore @/beside/backup.tar.gz",
         undo: ROLLBACK,
+    },
+    Command {
+        name: "backup restore",
+        prepare: |world| {
+            let lost = world.path("root/etc/kubernetes/pki/lost");
+            fs::create_dir(&lost).unwrap();
+            fs::write(lost.join("file"), "kept\n").unwrap();
+            std::os::unix::fs::chown(&lost, Some(998), Some(998)).unwrap();
+            backed_up(world, "beside/directory.tar.gz");
+            fs::remove_dir_all(lost).unwrap();
+        },
+        line: "backup restore @/beside/directory.tar.gz",
+        undo: ROLLBACK,
+    },
+    Command {
+        name: "inspect",
+        prepare: |world| fs::write(world.path("beside/rescue-kit.prom"), "# old\n").unwrap(),
+        line: "inspect --metrics-to @/beside",
+        undo: None,
     },
     Command {
         name: "ca renew",
@@ -288,10 +304,9 @@ pub(super) const GATE: [&str; 6] = [
 ];
 
 /// Commands that only read and print, `drill`, whose files are made to be thrown away, and `break-glass`, which needs an API server.
-pub(super) const READING: [&str; 20] = [
+pub(super) const READING: [&str; 19] = [
     "drill",
     "kubeconfig break-glass",
-    "inspect",
     "runs list",
     "verify",
     "backup list",
@@ -348,6 +363,12 @@ pub(super) fn node() -> World {
 
 fn done(world: &World, line: &str) {
     world.types(line).exits(0);
+}
+
+fn backed_up(world: &World, copy: &str) {
+    done(world, "backup create");
+    let backups = fs::read_dir(world.path("root/var/lib/rescue-kit/backups")).unwrap();
+    fs::copy(backups.last().unwrap().unwrap().path(), world.path(copy)).unwrap();
 }
 
 /// Kills a run in the middle of its replacements.

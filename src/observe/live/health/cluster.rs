@@ -18,26 +18,43 @@ const SECOND: i64 = 1_000_000_000;
 
 pub(crate) const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 
+const SERVING: &str = "fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-serving";
+
 /// The requests of kubelets for a serving certificate that nobody has approved or denied, by node. A kubelet that asked several
-/// times has only the newest.
-pub(crate) fn waiting_requests(kube: &Kube) -> Result<BTreeMap<String, Value>, KubeError> {
-    let filter = "fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-serving";
-    let listed = kube.get(&format!("{REQUESTS}?{filter}"))?;
-    let is_waiting = |item: &&Value| {
-        let decided = item["status"]["conditions"].as_array();
-        // The API takes any name, also one that kubectl would read as a flag. Kubelets use `csr-`.
-        let name = item["metadata"]["name"].as_str().unwrap_or_default();
-        decided.is_none_or(Vec::is_empty) && is_id(name) && !name.starts_with('-')
-    };
-    let items = listed["items"].as_array().into_iter().flatten();
-    let mut waiting: Vec<&Value> = items.filter(is_waiting).collect();
-    waiting.sort_by_key(|item| item["metadata"]["creationTimestamp"].to_string());
-    let by_node = waiting.into_iter().filter_map(|item| {
-        let user = item["spec"]["username"].as_str()?;
-        let node = user.strip_prefix("system:node:")?;
-        Some((node.to_owned(), item.clone()))
-    });
+/// times has only the newest. Reads one answer only, so that no worker can make each look slow.
+fn waiting_requests(kube: &Kube) -> Result<BTreeMap<String, Value>, KubeError> {
+    let listed = kube.get(&format!("{REQUESTS}?{SERVING}"))?;
+    let mut items: Vec<&Value> = listed["items"].as_array().into_iter().flatten().collect();
+    items.sort_by_key(|item| created(item));
+    let by_node = items
+        .into_iter()
+        .filter_map(|item| Some((waiting_node(item)?.to_owned(), item.clone())));
     Ok(by_node.collect())
+}
+
+/// The newest such request of one node, however many and large those of others are.
+pub(crate) fn waiting_request(kube: &Kube, node: &str) -> Result<Option<Value>, KubeError> {
+    let mut newest: Option<Value> = None;
+    kube.each(&format!("{REQUESTS}?{SERVING}"), &mut |item| {
+        if waiting_node(item) == Some(node) && newest.as_ref().and_then(created) <= created(item) {
+            newest = Some(item.clone());
+        }
+    })?;
+    Ok(newest)
+}
+
+fn created(request: &Value) -> Option<&str> {
+    request["metadata"]["creationTimestamp"].as_str()
+}
+
+/// The node whose kubelet made a request, if the request waits.
+fn waiting_node(request: &Value) -> Option<&str> {
+    let decided = request["status"]["conditions"].as_array();
+    // The API takes any name, also one that kubectl would read as a flag. Kubelets use `csr-`.
+    let name = request["metadata"]["name"].as_str()?;
+    let waits = decided.is_none_or(Vec::is_empty) && is_id(name) && !name.starts_with('-');
+    let user = request["spec"]["username"].as_str()?;
+    user.strip_prefix("system:node:").filter(|_| waits)
 }
 
 /// Reports requests for serving certificates that wait. Without such a certificate, only logs, exec and metrics of pods fail.
