@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use crate::host::fs::StoreError;
 use crate::host::fs::disk::Disk;
-use crate::host::systemd;
+use crate::host::{parallel, systemd};
 use crate::node::facts::Facts;
 use crate::node::inventory::{
     AuthorityState, CredentialState, Inventory, KeyFacts, KeyPairState, KubeconfigState, Node,
@@ -116,8 +116,8 @@ pub fn observe(
         credential.flaw = flaw(&reader, credential, profile);
     }
     share_names(&reader, &mut credentials)?;
+    verify_all(&mut credentials, &authorities);
     for credential in &mut credentials {
-        (credential.signed, credential.anchor) = signed(credential, &authorities);
         let ca = authorities.iter().find(|ca| ca.id == credential.signer);
         credential.may_be_planted = ca.is_some_and(|ca| {
             let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
@@ -672,6 +672,17 @@ fn find_signer(credential: &mut CredentialState, authorities: &[AuthorityState],
         (None, Some(cert)) => cert.issuer.to_string(),
         (None, None) => String::new(),
     };
+}
+
+/// Verifies the signatures on two cores: they take a third of a look at files.
+fn verify_all(credentials: &mut [CredentialState], authorities: &[AuthorityState]) {
+    let verify = |part: &mut [CredentialState]| {
+        for credential in part {
+            (credential.signed, credential.anchor) = signed(credential, authorities);
+        }
+    };
+    let (first, second) = credentials.split_at_mut(credentials.len() * 2 / 3);
+    parallel::both(|| verify(first), || verify(second));
 }
 
 /// Whether the CA issued the leaf, directly or through the intermediates in the leaf's file, and the digest of the CA's

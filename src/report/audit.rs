@@ -15,7 +15,7 @@
 //!
 //! An audit never has a private key, token or password.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::apply::journal::{self, Begin, RunEnd};
@@ -190,21 +190,24 @@ pub fn verify(bytes: &[u8], signer: Option<&[u8]>) -> Result<Verified, AuditErro
     if directory.is_none() || entries.iter().any(|entry| top(entry) != directory) {
         return Err(invalid("its files are not all in one directory"));
     }
-    let name = |entry: &Entry| entry.name.split_once('/').map(|(_, rest)| rest.to_owned());
     let find = |wanted: &str| {
         let mut entries = entries.iter();
-        entries.find(|entry| name(entry).as_deref() == Some(wanted))
+        entries.find(|entry| name(entry) == Some(wanted))
     };
     let need = |wanted: &str| find(wanted).ok_or_else(|| invalid(&format!("it has no {wanted}")));
     let sums = &need("SHA256SUMS")?.bytes;
     let public = file_signature::check(sums, |name| Some(find(name)?.bytes.to_vec()))?;
     let outside = |name: &str| name == "SHA256SUMS" || file_signature::FILES.contains(&name);
-    let covered: Vec<Entry> = entries
+    let covered: Vec<String> = entries
         .iter()
-        .filter_map(|entry| Some(file(&name(entry)?, entry.bytes.to_vec())))
-        .filter(|entry| !outside(&entry.name))
+        .filter_map(|entry| {
+            Some(sum(
+                name(entry).filter(|name| !outside(name))?,
+                &entry.bytes,
+            ))
+        })
         .collect();
-    if self::sums(&covered).as_bytes() != sums.as_slice() {
+    if covered.concat().as_bytes() != sums.as_slice() {
         return Err(invalid("its files are not those that SHA256SUMS names"));
     }
     let text = String::from_utf8_lossy(&need("timeline.jsonl")?.bytes).into_owned();
@@ -219,8 +222,10 @@ pub fn verify(bytes: &[u8], signer: Option<&[u8]>) -> Result<Verified, AuditErro
     if is_repacked || is_moved || entries.iter().any(|entry| entry.mode != MODE) {
         return Err(invalid("it was packed again after it was signed"));
     }
-    let plan: Value = serde_json::from_slice(&need("plan.json")?.bytes).unwrap_or_default();
-    let node = plan["node"]["name"]["value"].as_str();
+    let plan: Option<NodeOfPlan> = serde_json::from_slice(&need("plan.json")?.bytes).ok();
+    let node = plan
+        .as_ref()
+        .and_then(|plan| plan.node["name"]["value"].as_str());
     Ok(Verified {
         run: begin.run.clone(),
         node: node.map(str::to_owned),
@@ -235,6 +240,17 @@ pub fn verify(bytes: &[u8], signer: Option<&[u8]>) -> Result<Verified, AuditErro
         operator: begin.operator.clone(),
         verdict: journal::end(&records),
     })
+}
+
+/// The name of a file in the audit's directory.
+fn name(entry: &Entry) -> Option<&str> {
+    Some(entry.name.split_once('/')?.1)
+}
+
+/// The only part of a plan that [`verify`] reads.
+#[derive(Deserialize)]
+struct NodeOfPlan {
+    node: Value,
 }
 
 /// What a run recorded about the node.
@@ -407,8 +423,12 @@ fn certificates(when: &str, inventory: &Inventory, entries: &mut Vec<Entry>) {
 fn sums(entries: &[Entry]) -> String {
     entries
         .iter()
-        .map(|e| format!("{}  {}\n", Digest::of(&e.bytes), e.name))
+        .map(|entry| sum(&entry.name, &entry.bytes))
         .collect()
+}
+
+fn sum(name: &str, bytes: &[u8]) -> String {
+    format!("{}  {name}\n", Digest::of(bytes))
 }
 
 fn signatures(run: &Run, sums: &str, key: Option<&AuditKey>) -> Result<Signatures, AuditError> {
