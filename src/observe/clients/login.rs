@@ -1,5 +1,7 @@
 //! Connects to a cluster with the server and credential of any kubeconfig.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -31,6 +33,8 @@ pub struct Login<'a> {
     path: PathBuf,
     /// The rights for reading the files that it names.
     rights: Rights,
+    /// Each of these files is read once. Its owner could show one certificate for its signature, and another for its key.
+    files: RefCell<BTreeMap<PathBuf, Zeroizing<Vec<u8>>>>,
     /// The content of its current context.
     pub kubeconfig: Kubeconfig,
 }
@@ -53,6 +57,7 @@ impl<'a> Login<'a> {
             disk,
             path: path.to_path_buf(),
             rights,
+            files: RefCell::default(),
             kubeconfig: parsed.map_err(|why| ClientError::Kubeconfig {
                 path: path.to_path_buf(),
                 why,
@@ -152,6 +157,17 @@ impl<'a> Login<'a> {
 
     /// Reads a file that the kubeconfig names.
     fn named(&self, path: &Path) -> Result<Zeroizing<Vec<u8>>, ClientError> {
+        if let Some(known) = self.files.borrow().get(path) {
+            return Ok(known.clone());
+        }
+        let text = self.read_named(path)?;
+        self.files
+            .borrow_mut()
+            .insert(path.to_path_buf(), text.clone());
+        Ok(text)
+    }
+
+    fn read_named(&self, path: &Path) -> Result<Zeroizing<Vec<u8>>, ClientError> {
         let (disk, path) = (self.disk, self.beside(path));
         let Rights::User { uid, gid } = self.rights else {
             return read(disk, &path);
@@ -269,4 +285,27 @@ fn known(disk: &Disk, name: &str) -> Option<IpAddr> {
             .then_some(ip)
     };
     text.lines().find_map(line)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_a_kubeconfig_names_is_the_same_for_every_check() {
+        let text = b"current-context: a
+contexts: [{name: a, context: {cluster: a, user: a}}]
+clusters: [{name: a, cluster: {server: 'https://a'}}]
+users: [{name: a, user: {client-certificate: cert}}]";
+        let root = tempfile::tempdir().unwrap();
+        let disk = Disk::open(root.path()).unwrap();
+        let login = Login::parse(&disk, Path::new("/config"), Rights::Own, text).unwrap();
+        for content in ["first", "second"] {
+            std::fs::write(root.path().join("cert"), content).unwrap();
+            assert_eq!(
+                *login.bytes(&login.kubeconfig.cert).unwrap().unwrap(),
+                b"first"
+            );
+        }
+    }
 }
