@@ -77,7 +77,7 @@
 
 # The control planes are in these plays, too, so that they go on to the end if no worker can be reached.
 - name: Renew the CA certificates of workers
-  hosts: "{{ 'control_planes:workers:!given_up' if hostvars is defined and hostvars[groups.control_planes | first].rescue_kit_cas else [] }}"
+  hosts: control_planes:workers:!given_up
   gather_facts: false
   become: true
   timeout: "{{ rescue_kit_timeout | default(900) }}"
@@ -89,7 +89,7 @@
         flags: "{{ rescue_kit_who }}"
         binary: "{{ rescue_kit_binary | default('rescue-kit') }}"
         files: "{{ rescue_kit_cas }}"
-      when: rescue_kit_is_worker
+      when: rescue_kit_is_worker and rescue_kit_cas | length > 0
 
 - name: Rescue workers, then verify all nodes
   hosts: control_planes:workers:!given_up

@@ -362,3 +362,22 @@ fn a_new_ca_reaches_all_nodes_in_phases() {
     lab.shell("w1", &search);
     lab.shell("cp1", "test ! -e /var/lib/rescue-kit/rotation/ca");
 }
+
+#[test]
+fn a_renewed_ca_reaches_a_dead_worker() {
+    let controller = Controller::new(ControlPlane::with_workers(), &["cp1"], &["w1"]);
+    let lab = &controller.lab;
+    lab.lab("expire", &[]);
+    crate::authorities::expire(lab, &["cp1"], "ca");
+    let ca = |node| lab.disk(node).join("etc/kubernetes/pki/ca.crt");
+    fs::copy(ca("cp1"), ca("w1")).unwrap();
+    lab.lab("power-cycle", &[]);
+    controller
+        .play(
+            "rescue",
+            &["-e", r#"{"rescue_kit_flags": {"ca": "renew"}}"#],
+        )
+        .exits(0);
+    assert_eq!(fs::read(ca("w1")).unwrap(), fs::read(ca("cp1")).unwrap());
+    assert_ready(lab, "w1");
+}

@@ -19,7 +19,7 @@ fn ended(ids: &str) -> [String; 8] {
     words.map(str::to_owned)
 }
 
-fn expire(lab: &ControlPlane, nodes: &[&str], ids: &str) {
+pub(crate) fn expire(lab: &ControlPlane, nodes: &[&str], ids: &str) {
     let ended = ended(ids);
     let flags: Vec<&str> = ended.iter().map(String::as_str).collect();
     lab.lab("expire", &[nodes, &flags].concat());

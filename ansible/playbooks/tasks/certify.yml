@@ -16,6 +16,8 @@
       ca_cert: /etc/kubernetes/pki/ca.crt
       ca_key: /etc/kubernetes/pki/ca.key
       many: true
+      # A serving certificate with addresses is refused. The kubelet asks the cluster for it once it can log in.
+      partial: true
       profile: kubeadm-worker
     stdin: "{{ rescue_kit_requests }}"
   vars:
