@@ -627,7 +627,9 @@ fn a_users_kubeconfig_of_a_management_cluster_opens_no_file_that_is_closed_to_th
         "a/b",
         "inspect",
     ];
-    harness::run(&words, &[]).exits(5).says("permission denied");
+    harness::run(&words, &[])
+        .exits(5)
+        .says("can be changed by user 1000");
 }
 
 #[test]

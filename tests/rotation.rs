@@ -357,7 +357,20 @@ fn a_ca_with_a_lost_key_can_be_replaced() {
     ];
     setup.node.run(&begin).exits(0).prints("rsa-2048");
     let before = setup.node.snapshot();
-    setup.rotate("ca", "trust").exits(0);
+    setup.rotate("ca", "trust").exits(5).says("--key-is-lost");
+    assert_eq!(setup.node.snapshot(), before);
+    setup
+        .node
+        .run(&[
+            "ca",
+            "rotate",
+            "trust",
+            "--from",
+            &setup.dir(),
+            "--key-is-lost",
+            "--yes",
+        ])
+        .exits(0);
     // The old CA key is lost, so the new CA must sign the kubelets' requests at once.
     let new = fs::read(setup.successor("ca.crt")).unwrap();
     assert_eq!(setup.node.read(SIGNING), new);

@@ -344,7 +344,12 @@ impl<'a> Collector<'a> {
         let of_layout = inventory.authorities.iter();
         let of_layout = of_layout.filter_map(|authority| authority.chain.present());
         let authorities = authorities.iter().chain(of_layout.flatten());
-        let authorities: BTreeSet<Digest> = authorities.map(digest).collect();
+        // The certificate may be lost, and the key may sign tokens, too.
+        let keys = inventory
+            .authorities
+            .iter()
+            .filter_map(|ca| Some(ca.key.present()?.public));
+        let authorities: BTreeSet<Digest> = authorities.map(digest).chain(keys).collect();
         let known: BTreeSet<Digest> = leaves.iter().map(digest).chain(pairs).collect();
         let files = &mut self.files;
         let left_out = &mut self.left_out;
@@ -354,6 +359,9 @@ impl<'a> Collector<'a> {
             }
             let name = entry_name(place);
             let why = match files.get(&name).map(|text| public_key(text)) {
+                _ if place.path().iter().any(|name| name == ".kube") => {
+                    "it may have credentials for other clusters"
+                },
                 None | Some(KeyInFile::None) => return true,
                 Some(KeyInFile::One(public)) if authorities.contains(&public) => {
                     "a CA key must not leave the node unencrypted"

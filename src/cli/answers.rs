@@ -8,8 +8,15 @@ use crate::cli::error::Failure;
 use crate::cli::{context, examples};
 use crate::node::profile::nearest;
 
-/// Flags by which the operator agrees to a change, or to a plan or backup that somebody could have changed.
-const CONSENT: [&str; 4] = ["allowed-signers", "plain-copy", "sha256", "yes"];
+/// Flags by which the operator agrees to a change, to a plan or backup that somebody could have changed, or to who gets the keys of CAs.
+const CONSENT: [&str; 6] = [
+    "allowed-signers",
+    "encrypt-to",
+    "key-is-lost",
+    "plain-copy",
+    "sha256",
+    "yes",
+];
 
 /// Returns the command-line definition with the answers as default values.
 pub(super) fn apply(words: &[OsString]) -> Result<clap::Command, Failure> {

@@ -535,6 +535,9 @@ pub struct RotateArgs {
     /// Sign with the new CA although a copy of the trust bundle in the API lacks it, or cannot be read
     #[arg(long, env = "RESCUE_KIT_DESPITE_COPIES", value_parser = FalseyValueParser::new())]
     pub despite_copies: bool,
+    /// Let `ca rotate trust` install the new key, because this control plane lost the old one
+    #[arg(long)]
+    pub key_is_lost: bool,
     #[command(flatten)]
     pub restarts: Restarts,
     #[command(flatten)]

@@ -231,7 +231,7 @@ fn pack(context: &Context, name: Option<&str>, sign_key: Option<&Path>) -> Resul
     preview::refuse(context, "`audit pack` only rebuilds a tarball")?;
     let target = context.target()?;
     let run = open(&target, name)?;
-    let key = sign_key.map(execution::audit_key).transpose()?;
+    let key = execution::audit_key(context, sign_key)?;
     let written = audit::write(&run, &target.profile, key.as_ref())?;
     let path = run.dir.path().join(AUDIT);
     if context.json() {

@@ -16,11 +16,14 @@ use crate::cli::exit::Exit;
 use crate::cli::secret;
 use crate::cli::terminal::{stderr, stdout};
 use crate::cli::{plan, preview};
+use crate::host::encryption::is_encrypted;
 use crate::observe::Depth;
 use crate::ops::copies;
 use crate::ops::failure::RescueError;
+use crate::ops::origin::Approval;
 use crate::ops::rescue;
 use crate::ops::restore;
+use crate::ops::target::Target;
 use crate::pki::digest::Digest;
 use crate::pki::name::printable;
 
@@ -189,6 +192,7 @@ fn restore(
     restore::refuse_other(&inventory, &backup, &path, approval.sha256)?;
     if let Some(bytes) = &bytes {
         let approval = config::approval(approval, archive)?;
+        refuse_to_decrypt_for_copy(&target, archive, bytes, &approval)?;
         let file = (Path::new(&path), bytes.as_slice());
         context.approved_by(restore::approver(
             &target, &inventory, &backup, file, &approval,
@@ -218,6 +222,24 @@ fn restore(
     execution::carry_out(context, &target, &inventory, planned, keeping, &|entry| {
         backup.entry(entry)
     })
+}
+
+/// A copied tree can claim that it made the encrypted backup of another node, and would get the keys in it.
+fn refuse_to_decrypt_for_copy(
+    target: &Target,
+    archive: &Path,
+    bytes: &[u8],
+    approval: &Approval,
+) -> Result<(), Failure> {
+    if target.state.is_live() || !is_encrypted(bytes) || approval.typed.is_some() {
+        return Ok(());
+    }
+    let text = format!(
+        "{} is encrypted, and only the copied files say that it is their backup",
+        archive.display()
+    );
+    let hint = "type the digest that was printed when this node's backup was made: --sha256 DIGEST";
+    Err(Failure::new(Exit::Refused, text, hint))
 }
 
 /// Refuses to undo a rotation with a backup that somebody could have exchanged for an older one.

@@ -11,7 +11,7 @@ use crate::cli::context::Context;
 use crate::cli::error::Failure;
 use crate::cli::execution::{ask, audit_key};
 use crate::cli::exit::Exit;
-use crate::cli::granted::{absolute, refuse_taken, with_options, write_calendar};
+use crate::cli::granted::{absolute, new_kubeconfig, refuse_taken, with_options, write_calendar};
 use crate::cli::terminal::{document, stderr, stdout};
 use crate::diagnose::remedy::Remedy;
 use crate::host::clock;
@@ -62,7 +62,7 @@ fn kubeconfig(args: &BreakGlassArgs) -> Result<Option<PathBuf>, Failure> {
 
 fn give(context: &Context, args: &BreakGlassArgs) -> Result<Exit, Failure> {
     let with = kubeconfig(args)?;
-    let out = args.out.as_deref().map(absolute).transpose()?;
+    let out = args.out.as_deref().map(new_kubeconfig).transpose()?;
     let wanted = AccessRequest {
         role: &args.role,
         seconds: config::seconds(&args.validity)?,
@@ -79,7 +79,7 @@ fn give(context: &Context, args: &BreakGlassArgs) -> Result<Exit, Failure> {
     if !agreed(context, &target, &wanted)? {
         return Ok(Exit::Done);
     }
-    let sign_key = args.sign_key.as_deref().map(audit_key).transpose()?;
+    let sign_key = audit_key(context, args.sign_key.as_deref())?;
     let given = with_options(context, sign_key.as_ref(), |options| {
         break_glass::break_glass(&target, &wanted, options).map_err(explain)
     })?;
@@ -308,7 +308,7 @@ fn revoke(context: &Context, args: &BreakGlassArgs, run: Option<&str>) -> Result
         context,
         &format!("Revoke {} temporary access(es)?", chosen.len()),
     )?;
-    let sign_key = args.sign_key.as_deref().map(audit_key).transpose()?;
+    let sign_key = audit_key(context, args.sign_key.as_deref())?;
     let taken = with_options(context, sign_key.as_ref(), |options| {
         Ok(revoke::revoke(&target, run, with.as_deref(), options)?)
     })?;

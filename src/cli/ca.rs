@@ -288,6 +288,7 @@ fn run_phase(
             authorities,
             pairs,
             despite_copies: args.despite_copies,
+            key_is_lost: args.key_is_lost,
         }),
         ..Policy::default()
     };

@@ -1,13 +1,16 @@
 //! The context of a command: global flags, colours, signals, the operator.
 
 use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 
 use serde::Serialize;
+use zeroize::Zeroizing;
 
 use crate::cli::args::{Color, Global, Output, ProgressForm};
 use crate::cli::config;
@@ -35,6 +38,8 @@ pub(super) struct Context<'a> {
     binary: Binary,
     is_guided: bool,
     approver: OnceCell<String>,
+    /// What was read from pipes, which are empty the second time.
+    pub(super) secrets: RefCell<BTreeMap<PathBuf, Zeroizing<Vec<u8>>>>,
 }
 
 /// The digest of the running binary, computed in a thread because the binary has several megabytes.
@@ -68,6 +73,7 @@ impl<'a> Context<'a> {
             },
             is_guided: false,
             approver: OnceCell::new(),
+            secrets: RefCell::default(),
         }
     }
 

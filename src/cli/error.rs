@@ -161,6 +161,9 @@ impl EndsProgram for StoreError {
                 "check the path and your permissions; on a node's own disk run as root"
             },
             Self::Refused { .. } => "look at what is there; correct it, or move it away",
+            Self::RootOfUser { .. } => {
+                "run rescue-kit as that user, or copy the node's files again, into a directory of root's"
+            },
             Self::Others { .. } => "name a directory that only you or root can change",
             Self::Cluster { .. } => {
                 "check your rights: kubectl --kubeconfig FILE auth can-i update secrets -n NAMESPACE"
@@ -342,7 +345,7 @@ impl EndsProgram for RescueError {
                 quoted(path)
             )),
             Self::Unsigned { kind, path } => Ending::refused(format!(
-                "whoever approves it types: ssh-keygen -Y sign -n {} -f KEY {}",
+                "whoever approves it compares the digest of his own copy with the one that the node printed, then: ssh-keygen -Y sign -n {} -f KEY {}",
                 kind.namespace(),
                 quoted(path)
             )),

@@ -184,7 +184,7 @@ pub(super) fn with_options(
     steps: usize,
     act: impl FnOnce(&RunOptions) -> Result<Done, RescueError>,
 ) -> Result<Result<Done, RescueError>, Failure> {
-    let sign_key = keeping.sign_key.as_deref().map(audit_key).transpose()?;
+    let sign_key = audit_key(context, keeping.sign_key.as_deref())?;
     let readers = secret::readers(context, &keeping.copies)?;
     let backup_to = secret::elsewhere(keeping.backup_to.as_deref(), readers.as_ref())?;
     context.catch_signals()?;
@@ -208,10 +208,14 @@ pub(super) fn with_options(
     Ok(done)
 }
 
-pub(super) fn audit_key(path: &Path) -> Result<AuditKey, Failure> {
+pub(super) fn audit_key(
+    context: &Context,
+    path: Option<&Path>,
+) -> Result<Option<AuditKey>, Failure> {
+    let Some(path) = path else { return Ok(None) };
     // Whoever has the key can sign other audits and kits, too.
-    let text = secret::own(path)?;
-    AuditKey::load(&text).map_err(|error| {
+    let text = secret::own(context, path)?;
+    AuditKey::load(&text).map(Some).map_err(|error| {
         let hint = "use an unencrypted Ed25519 key: ssh-keygen -t ed25519 -N '' -f FILE";
         Failure::new(Exit::Refused, format!("{} {error}", path.display()), hint)
     })
@@ -289,18 +293,18 @@ fn summary(context: &Context, done: &Done) -> String {
 
 /// The flags that name the target in a suggested command; empty for `/`.
 pub(super) fn target_flags(global: &Global) -> String {
-    if let (Some(file), Some(tenant)) = (&global.kubeconfig, &global.tenant) {
-        let (file, tenant) = (quoted_path(file), quoted(tenant));
-        let flags = format!(" --kubeconfig {file} --tenant {tenant}");
-        let state = quoted_path(&global.state_dir);
-        return match state.as_str() {
-            "var/lib/rescue-kit" => flags,
-            _ => format!("{flags} --state-dir {state}"),
-        };
-    }
-    match global.root.parent() {
-        None => String::new(),
-        Some(_) => format!(" --root {}", quoted_path(&global.root)),
+    let flags = match (&global.kubeconfig, &global.tenant) {
+        (Some(file), Some(tenant)) => format!(
+            " --kubeconfig {} --tenant {}",
+            quoted_path(file),
+            quoted(tenant)
+        ),
+        _ if global.root.parent().is_none() => String::new(),
+        _ => format!(" --root {}", quoted_path(&global.root)),
+    };
+    match quoted_path(&global.state_dir).as_str() {
+        "var/lib/rescue-kit" => flags,
+        state => format!("{flags} --state-dir {state}"),
     }
 }
 
@@ -309,6 +313,8 @@ pub(super) fn about_hints(global: &Global) -> Option<String> {
     let flags = target_flags(global);
     let target = if global.kubeconfig.is_some() {
         "control plane"
+    } else if global.root.parent().is_none() {
+        "node"
     } else {
         "copy"
     };

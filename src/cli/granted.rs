@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::cli::args::Calendar;
+use crate::cli::config;
 use crate::cli::context::Context;
 use crate::cli::error::{Ending, Failure};
 use crate::diagnose::remedy::Remedy;
@@ -10,6 +11,12 @@ use crate::ops::access::granting::{refuse_existing, write_new};
 use crate::ops::run_options::RunOptions;
 use crate::pki::file_signature::AuditKey;
 use crate::report::ics::{self, Event};
+
+/// The path for a new kubeconfig. Whoever has a stick could read it there, and add a command that kubectl runs.
+pub(super) fn new_kubeconfig(path: &Path) -> Result<PathBuf, Failure> {
+    config::refuse_foreign_place(path)?;
+    absolute(path)
+}
 
 /// Refuses to start if the file for the calendar entry exists.
 pub(super) fn refuse_taken(calendar: &Calendar) -> Result<(), Failure> {

@@ -53,11 +53,7 @@ fn build(context: &Context, args: &KitBuild) -> Result<Exit, Failure> {
     if !args.despite_libraries {
         kit::refuse_dynamic(&files)?;
     }
-    let key = args
-        .sign_key
-        .as_deref()
-        .map(execution::audit_key)
-        .transpose()?;
+    let key = execution::audit_key(context, args.sign_key.as_deref())?;
     let at = date()?;
     if context.global.check {
         let names = kit::names(files, key.as_ref());

@@ -11,7 +11,7 @@ use crate::cli::context::Context;
 use crate::cli::error::Failure;
 use crate::cli::execution::ask;
 use crate::cli::exit::Exit;
-use crate::cli::granted::{absolute, refuse_taken, with_options, write_calendar};
+use crate::cli::granted::{absolute, new_kubeconfig, refuse_taken, with_options, write_calendar};
 use crate::cli::terminal::{document, stderr, stdout};
 use crate::diagnose::defect::RenewBefore;
 use crate::ops::access;
@@ -150,7 +150,7 @@ fn user(context: &Context, args: &UserArgs) -> Result<Exit, Failure> {
         let text = "the validity must be at least 10 minutes";
         return Err(Failure::usage(text, "--validity 365d"));
     }
-    let out = args.out.as_deref().map(absolute).transpose()?;
+    let out = args.out.as_deref().map(new_kubeconfig).transpose()?;
     let target = context.target()?;
     let _lock = target.lock()?;
     refuse_taken(&args.calendar)?;

@@ -1,9 +1,11 @@
 //! Reads keys and passphrases from files and from the terminal, because arguments would show them to other processes. Decrypts backups.
 
+use std::collections::btree_map::Entry;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use rustix::fs::OFlags;
 use zeroize::Zeroizing;
 
 use crate::cli::args::CopyArgs;
@@ -15,6 +17,7 @@ use crate::cli::terminal::{prompt, stderr};
 use crate::host::encryption::{self, EncryptionError, Keys, Readers};
 use crate::host::fs::is_descriptor;
 use crate::ops::copies::Elsewhere;
+use crate::pki::name::printable;
 use crate::report::text::labelled;
 
 /// The largest key or passphrase file, in bytes.
@@ -27,7 +30,7 @@ pub(super) fn passphrase(
     of: &str,
 ) -> Result<Zeroizing<String>, Failure> {
     if let Some(path) = file {
-        let bytes = read(path)?;
+        let bytes = read(context, path)?;
         let text = std::str::from_utf8(&bytes).map_err(|_| {
             let text = format!("{} is not UTF-8", path.display());
             Failure::new(Exit::Refused, text, "save it as UTF-8")
@@ -44,18 +47,35 @@ pub(super) fn passphrase(
     if !context.can_ask() {
         return Err(unasked());
     }
-    prompt::passphrase(&format!("Passphrase of {of}")).ok_or_else(unasked)
+    prompt::passphrase(&format!("Passphrase of {}", printable(of))).ok_or_else(unasked)
 }
 
 /// Reads a secret from a file, from an open descriptor such as `/dev/fd/3`, or with `-` from stdin.
-pub(super) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
+pub(super) fn read(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    if !is_open(path) {
+        return config::bounded(path, LIMIT as u64).map(Zeroizing::new);
+    }
+    Ok(
+        match context.secrets.borrow_mut().entry(path.to_path_buf()) {
+            Entry::Occupied(known) => known.get().clone(),
+            Entry::Vacant(new) => new.insert(read_open(path)?).clone(),
+        },
+    )
+}
+
+fn read_open(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let unreadable = |error: io::Error| Failure::unreadable(path, &error);
-    let mut source: Box<dyn Read> = if path == Path::new("-") {
+    let mut source: Box<dyn Read> = if ["-", "/dev/stdin"].map(Path::new).contains(&path) {
         Box::new(io::stdin())
-    } else if is_open(path) {
+    } else if is_inherited(path) {
         Box::new(File::open(path).map_err(unreadable)?)
     } else {
-        return config::bounded(path, LIMIT as u64).map(Zeroizing::new);
+        let text = format!("{} was not open when rescue-kit started", path.display());
+        return Err(Failure::new(
+            Exit::Refused,
+            text,
+            "sudo closes such files; use stdin: -",
+        ));
     };
     // Allocate once: a growing vector would leave copies of the secret in memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(LIMIT + 1));
@@ -71,10 +91,25 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     Ok(bytes)
 }
 
+/// Whether a descriptor came from the caller. All that this process opens have `O_CLOEXEC`, and one of them may have that number.
+fn is_inherited(path: &Path) -> bool {
+    let about = Path::new("/proc/self/fdinfo").join(path.file_name().unwrap_or_default());
+    match std::fs::read_to_string(about) {
+        Ok(text) => {
+            let flags = text
+                .lines()
+                .find_map(|line| u32::from_str_radix(line.strip_prefix("flags:")?.trim(), 8).ok());
+            flags.is_some_and(|flags| flags & OFlags::CLOEXEC.bits() == 0)
+        },
+        // Old kernels show it only to root, since this process cannot be dumped.
+        Err(error) => error.kind() == io::ErrorKind::PermissionDenied,
+    }
+}
+
 /// Reads a secret that nobody else may have chosen, or read on a removable disk.
-pub(super) fn own(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
+pub(super) fn own(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     refuse_exposed(path)?;
-    read(path)
+    read(context, path)
 }
 
 fn refuse_exposed(path: &Path) -> Result<(), Failure> {
@@ -88,7 +123,7 @@ fn refuse_exposed(path: &Path) -> Result<(), Failure> {
 }
 
 /// Whether a path stands for stdin or another open descriptor.
-fn is_open(path: &Path) -> bool {
+pub(super) fn is_open(path: &Path) -> bool {
     path == Path::new("-") || is_descriptor(path)
 }
 
@@ -101,6 +136,14 @@ pub(super) fn readers(context: &Context, args: &CopyArgs) -> Result<Option<Reade
         let file = args.passphrase_file.as_deref();
         file.map_or(Ok(()), refuse_exposed)?;
         let passphrase = passphrase(context, file, "the copies")?;
+        if file.is_none() && passphrase != self::passphrase(context, None, "the copies, once more")?
+        {
+            return Err(Failure::new(
+                Exit::Refused,
+                "the two passphrases differ",
+                "repeat the command",
+            ));
+        }
         if passphrase.trim().is_empty() {
             let text = "the passphrase of the copies is empty, so everybody could read them";
             return Err(Failure::new(
@@ -179,7 +222,7 @@ pub(super) fn decrypted(
             Keys::with_passphrase(&passphrase(context, passphrase_file, &name)?)
         },
         Some(identity) => {
-            let text = read(identity)?;
+            let text = read(context, identity)?;
             let text = String::from_utf8_lossy(&text);
             Keys::from_text(&text).map_err(|error| refuse(identity, &error))?
         },

@@ -97,7 +97,7 @@ impl fmt::Display for Remedy {
             ),
             Self::RequestCertificates => f.write_str(
                 "rescue-kit csr generate --out DIR; where the CA's key is, such as on a control plane: \
-                 rescue-kit csr sign DIR --profile LAYOUT --node NAME --ca-cert ca.crt --ca-key ca.key; back here: rescue-kit csr install DIR",
+                 rescue-kit csr sign DIR --profile LAYOUT --node NAME --sha256 DIGEST --ca-cert ca.crt --ca-key ca.key; back here: rescue-kit csr install DIR",
             ),
             Self::Resume(run) => write!(f, "rescue-kit resume {run}"),
             Self::ResumeOrRollBack(run) => {

@@ -81,6 +81,10 @@ fn of_etcd(entry: &Value) -> Option<(bool, String)> {
     let is_fatal = matches!(level, "fatal" | "panic");
     let counts = is_fatal || level == "error" || (level == "warn" && error.is_some());
     let said = entry["msg"].as_str().unwrap_or_default();
+    // This quotes what any client sent.
+    if said.starts_with("rejected connection") {
+        return None;
+    }
     let text = match error {
         Some(error) if said.is_empty() || said == "server error" => error.to_owned(),
         Some(error) => format!("{said}: {error}"),
@@ -138,6 +142,12 @@ fn unquoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn what_a_client_sent_to_etcd_is_not_its_last_error() {
+        let log = r#"{"level":"warn","msg":"rejected connection on client endpoint","error":"tls: client requested ([chosen])"}"#;
+        assert_eq!(last_error(log), None);
+    }
 
     #[test]
     fn finds_what_a_component_exited_with() {

@@ -336,7 +336,10 @@ pub fn undone_rotation(
             run.plan.at >= backup.manifest.at && journal::end(run.records()) == Some(RunEnd::Done);
         rotated_by(&run.plan, inventory).filter(|_| is_later)
     });
-    Ok(former_key(inventory, backup).or(rotated).map(str::to_owned))
+    Ok(former_key(inventory, backup)
+        .or_else(|| other_signer(inventory, backup))
+        .or(rotated)
+        .map(str::to_owned))
 }
 
 /// The id of a CA or key pair whose files a plan replaces, otherwise than by a renewal with the same key.
@@ -350,7 +353,7 @@ fn rotated_by<'a>(plan: &Plan, inventory: &'a Inventory) -> Option<&'a str> {
     })
 }
 
-/// The id of a CA or key pair that has a key in the backup which the node does not trust.
+/// The id of a CA or key pair that has a key in the backup which the node does not trust, or lacks the one that signs.
 fn former_key<'a>(inventory: &'a Inventory, backup: &Backup) -> Option<&'a str> {
     let text = |path: &Path| backup.bytes(&Place::File(path.to_path_buf()));
     let cas = inventory.authorities.iter().filter_map(|ca| {
@@ -359,7 +362,9 @@ fn former_key<'a>(inventory: &'a Inventory, backup: &Backup) -> Option<&'a str> 
             Cert::all_from_pem(text(&ca.cert_path)?).ok()?,
         );
         let is_trusted = |old: &Cert| now.iter().any(|cert| cert.spki == old.spki);
-        (!then.iter().all(is_trusted)).then_some(ca.id.as_str())
+        let lacks_signer =
+            ca.pairs() == Some(true) && then.iter().all(|old| old.spki != now[0].spki);
+        (lacks_signer || !then.iter().all(is_trusted)).then_some(ca.id.as_str())
     });
     let pairs = inventory.key_pairs.iter().filter_map(|pair| {
         let (now, then) = (
@@ -369,6 +374,22 @@ fn former_key<'a>(inventory: &'a Inventory, backup: &Backup) -> Option<&'a str> 
         (!now.is_empty() && then.iter().any(|old| !now.contains(old))).then_some(pair.id.as_str())
     });
     cas.chain(pairs).next()
+}
+
+/// The id of a CA or key pair that works, and has another private key in the backup. This needs no clock.
+fn other_signer<'a>(inventory: &'a Inventory, backup: &Backup) -> Option<&'a str> {
+    let cas = inventory
+        .authorities
+        .iter()
+        .map(|ca| (&ca.id, &ca.key_path, ca.pairs()));
+    let pairs = inventory
+        .key_pairs
+        .iter()
+        .map(|pair| (&pair.id, &pair.private_path, pair.pairs()));
+    cas.chain(pairs).find_map(|(id, path, works)| {
+        let then = backup.manifest.entries.get(&Place::File(path.clone()))?;
+        (works? && then.sha256 != inventory.version(path)?.sha256).then_some(id.as_str())
+    })
 }
 
 /// Refuses a restore that would stop running components, because certificates in the backup have expired.

@@ -129,7 +129,8 @@ impl Target {
             in_cluster(cluster, choice.profile.as_ref())?
         } else {
             let (disk, profile) = below_root(choice)?;
-            (disk, profile, PathBuf::new())
+            let own_runs = runs_of_copy(&disk, &choice.state_dir);
+            (disk, profile, own_runs)
         };
         let host = Path::new("/");
         let state = if choice.state_dir.is_absolute() {
@@ -168,6 +169,7 @@ impl Target {
         if self.disk.is_in_cluster() {
             return self.state.run_dir(&self.look.state_dir, true)?.lock();
         }
+        self.disk.refuse_root_of_user()?;
         let anchor = &self.profile.anchor;
         match anchor.parent() {
             // A restore creates it again.
@@ -189,6 +191,18 @@ impl Target {
             },
         )
     }
+}
+
+/// The subdirectory for a copied tree in a state directory outside of it. The tree can claim to be any node, so its path tells its runs
+/// from those of other trees and of this machine.
+fn runs_of_copy(disk: &Disk, state_dir: &Path) -> PathBuf {
+    let root = disk.root();
+    if disk.is_live() || state_dir.is_relative() || state_dir.starts_with(root) {
+        return PathBuf::new();
+    }
+    let real = root.canonicalize().unwrap_or_else(|_| root.to_path_buf());
+    let id = Digest::of(real.as_os_str().as_encoded_bytes()).to_string();
+    Path::new("roots").join(&id[..32])
 }
 
 /// Opens a directory: the root of a node, or exported Secrets.

@@ -229,10 +229,10 @@ fn read_public(public_pem: &[u8]) -> Result<[u8; 32], SignError> {
         let marks = [&b"ssh-"[..], b"ecdsa-", b"sk-", b"-----BEGIN"];
         marks
             .iter()
-            .any(|mark| line.trim_ascii_start().starts_with(mark))
+            .any(|mark| line.windows(mark.len()).any(|part| part == *mark))
     };
     if public_pem
-        .split(|byte| *byte == b'\n')
+        .split(|byte| b"\r\n".contains(byte))
         .filter(begins)
         .count()
         > 1

@@ -4,6 +4,7 @@
 //! A renewed CA certificate differs from the old one only in serial number, validity and signature, so all certificates that
 //! the CA issued stay valid. Clients with a copy of the old CA certificate need the new one.
 
+use crate::diagnose::ca_generations::{Generations, Position};
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::node::inventory::{AuthorityState, Inventory};
@@ -69,32 +70,10 @@ pub(super) fn recipe(
         );
     };
     let given = policy.given.get(&authority.id).map(|given| &given.chain);
-    if let Some(new) = given.and_then(|chain| chain.first()) {
-        if !anchor::succeeds(new, old) {
-            let hint = "a CA with another key or name needs a rotation: rescue-kit ca rotate";
-            return refuse(
-                "differs from the supplied certificate in key, name or key identifier",
-                hint,
-            );
-        }
-        let hint = "copy it again: rescue-kit ca export --out DIR";
-        if let Some(why) = new.flaw_as_issuer() {
-            return refuse(&format!("got a certificate that {why}"), hint);
-        }
-        if let Some(why) = limit(new, old) {
-            let hint = "have it renewed again, with the usages of the old one";
-            return refuse(&format!("got a certificate that {why}"), hint);
-        }
-        // Every old kubeconfig has an earlier certificate of the same CA.
-        if new.not_after < old.not_after {
-            let why = format!("got a certificate that ends earlier, at {}", new.not_after);
-            return refuse(&why, hint);
-        }
-        // Somebody may have kept the certificate of an earlier renewal.
-        let end = defect::validity(new, inventory.at, RenewBefore::USUAL);
-        if let Some(Defect::Expired(_) | Defect::Expiring(_)) = end {
-            let why = format!("got a certificate that ends soon, at {}", new.not_after);
-            return refuse(&why, hint);
+    let new = given.and_then(|chain| chain.first());
+    if let Some(new) = new {
+        if let Some((text, hint)) = objection(new, old, inventory) {
+            return refuse(&text, hint);
         }
     } else if authority.external {
         return refuse(
@@ -114,10 +93,27 @@ pub(super) fn recipe(
             hint,
         );
     }
+    // The dates say which CA of a rotation is the new one, so the former one must stay the older.
+    let is_former =
+        Generations::of(authority).is_some_and(|cas| cas.position() == Position::Trusted);
+    if is_former
+        && old.not_after > inventory.at
+        && new.is_some_and(|new| new.not_before > old.not_before)
+    {
+        return refuse(
+            "is being replaced, and would look newer than its successor",
+            "finish the rotation first: rescue-kit ca rotate",
+        );
+    }
+    let now = inventory.at.backdated();
+    let begins = if is_former {
+        old.not_before.min(now)
+    } else {
+        now
+    };
     let wished = policy
         .authority_validity
         .unwrap_or_else(|| old.not_after.since(old.not_before));
-    let new = given.and_then(|chain| chain.first());
     Ok(Recipe {
         issuer: authority.id.clone(),
         origin: Origin::Old(Box::new(old.clone())),
@@ -125,11 +121,38 @@ pub(super) fn recipe(
         add: Vec::new(),
         names: Vec::new(),
         key: KeyPlan::Reuse,
-        not_before: new.map_or_else(|| inventory.at.backdated(), |new| new.not_before),
+        not_before: new.map_or(begins, |new| new.not_before),
         not_after: new.map_or_else(|| inventory.at.plus(wished), |new| new.not_after),
         capped: false,
         chain: false,
     })
+}
+
+/// Why a certificate from elsewhere must not replace the CA's, and the hint.
+fn objection(new: &Cert, old: &Cert, inventory: &Inventory) -> Option<(String, &'static str)> {
+    if !anchor::succeeds(new, old) {
+        let text = "differs from the supplied certificate in key, name or key identifier";
+        return Some((
+            text.to_owned(),
+            "a CA with another key or name needs a rotation: rescue-kit ca rotate",
+        ));
+    }
+    let again = "copy it again: rescue-kit ca export --out DIR";
+    let end = defect::validity(new, inventory.at, RenewBefore::USUAL);
+    let (why, hint) = if let Some(why) = new.flaw_as_issuer() {
+        (why, again)
+    } else if let Some(why) = limit(new, old) {
+        (why, "have it renewed again, with the usages of the old one")
+    } else if new.not_after < old.not_after {
+        // Every old kubeconfig has an earlier certificate of the same CA.
+        (format!("ends earlier, at {}", new.not_after), again)
+    } else if let Some(Defect::Expired(_) | Defect::Expiring(_)) = end {
+        // Somebody may have kept the certificate of an earlier renewal.
+        (format!("ends soon, at {}", new.not_after), again)
+    } else {
+        return None;
+    };
+    Some((format!("got a certificate that {why}"), hint))
 }
 
 /// Why Go refuses certificates that `new` signed, although it accepts those of `old`.

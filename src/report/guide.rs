@@ -1,11 +1,14 @@
 //! Renders the screens of the guided rescue for a terminal of 24 lines: diagnosis, names, plan and result.
 
+use std::path::Path;
+
 use crate::apply::journal::{Meter, RunEnd};
 use crate::diagnose::defect::Status;
 use crate::diagnose::finding::{Finding, Severity};
 use crate::diagnose::listing::{Row, RowKind};
 use crate::node::inventory::Inventory;
 use crate::node::live_state::CheckKind;
+use crate::pki::digest::Digest;
 use crate::pki::name::printable;
 use crate::plan::Plan;
 use crate::plan::options::{self, Advice, Guidance, WayOut};
@@ -285,8 +288,10 @@ pub struct Result<'a> {
     pub verdict: &'a Verdict,
     /// The path of the audit.
     pub audit: String,
-    /// The path of the second backup, if one was written.
-    pub copy: Option<String>,
+    /// The fingerprint of the key that signed the audit.
+    pub signer: &'a str,
+    /// What the run wrote to other places. A new installation restores a backup only with its digest.
+    pub copies: Vec<(&'a Path, Digest)>,
     pub run: &'a str,
     /// The command that rolls the run back, if that would not stop what works.
     pub undo: Option<String>,
@@ -392,8 +397,9 @@ fn evidence(result: &Result, paint: &dyn Paint) -> String {
         paint.paint(tone, &numbers),
         result.audit
     );
-    if let Some(copy) = &result.copy {
-        text.push_str(&format!("backup {copy}\n"));
+    text.push_str(&format!("signer {}\n", result.signer));
+    for (path, digest) in &result.copies {
+        text.push_str(&format!("backup {}\nsha256 {digest}\n", path.display()));
     }
     if let Some(undo) = &result.undo {
         text.push_str(&format!("undo   {}", text::command(7, undo).trim_start()));

@@ -71,7 +71,7 @@ fn an_absolute_state_directory_is_on_this_host() {
         state.path().to_str().unwrap(),
     ];
     bounded_on(&root, &[&words, &ONE[..]].concat(), &[]).exits(0);
-    assert!(state.path().join("runs").is_dir());
+    assert!(state.path().join("roots").is_dir());
 }
 
 #[test]

@@ -653,7 +653,8 @@ fn a_user_cannot_lead_a_restore_to_another_file() {
 /// Otherwise the hints would put the keys of one node on the other.
 #[test]
 fn nodes_with_one_state_directory_undo_only_their_own_runs() {
-    let (node, other) = (Node::real("p256", "expired"), Node::real("rsa", "expired"));
+    // Both say that they are the same machine.
+    let (node, other) = (Node::real("p256", "expired"), Node::real("p256", "expired"));
     let state = node.root.with_file_name("state");
     let at = ["--state-dir", state.to_str().unwrap()];
     let before = node.snapshot();
@@ -663,12 +664,27 @@ fn nodes_with_one_state_directory_undo_only_their_own_runs() {
     let theirs = other.snapshot();
     let listed = node.run(&[&at[..], &["runs", "list", "--output", "json"]].concat());
     assert_eq!(listed.exits(0).json()["runs"].as_array().unwrap().len(), 1);
-    let newest = fs::read_dir(state.join("runs")).unwrap();
-    let newest = newest.map(|run| run.unwrap().file_name()).max().unwrap();
-    let named = ["rollback", newest.to_str().unwrap(), "--yes"];
-    node.run(&[&at[..], &named].concat())
+    let of_machine = crate::harness::run(
+        &[
+            &at[..],
+            &["--profile", "kubeadm", "runs", "list", "--output", "json"],
+        ]
+        .concat(),
+        &[],
+    );
+    assert_eq!(
+        of_machine.exits(0).json()["runs"].as_array().unwrap().len(),
+        0
+    );
+    // Another disk is mounted at the same place.
+    let aside = node.root.with_file_name("aside");
+    fs::rename(&node.root, &aside).unwrap();
+    fs::rename(&Node::real("rsa", "expired").root, &node.root).unwrap();
+    node.run(&[&at[..], &["rollback", "--yes"]].concat())
         .exits(5)
-        .says("changed the node");
+        .says("--state-dir");
+    fs::remove_dir_all(&node.root).unwrap();
+    fs::rename(aside, &node.root).unwrap();
     node.run(&[&at[..], &["rollback", "--yes"]].concat())
         .exits(0);
     assert_same(&before, &node.snapshot());

@@ -70,7 +70,12 @@ fn age_and_rescue_kit_decrypt_a_copy_for_each_kind_of_key() {
             .prints("intact");
         fs::remove_file(node.path("/etc/kubernetes/pki/ca.key")).unwrap();
         let restore = ["backup", "restore", &copy, "--yes", "--identity", key];
-        node.run(&restore).exits(0);
+        node.run(&restore)
+            .exits(5)
+            .says("only the copied files say");
+        let digest = other("sha256sum", &[&copy], &aside).stdout;
+        node.run(&[&restore[..], &["--sha256", &digest[..64]]].concat())
+            .exits(0);
         assert!(node.path("/etc/kubernetes/pki/ca.key").exists());
     }
 }

@@ -153,3 +153,47 @@ fn a_kit_in_the_directory_of_a_user_opens_and_deletes_no_other_files() {
     }
     assert!(at("scripts/nodes.sh").exists());
 }
+
+/// She can move files of root's into it, such as a backup in her home.
+#[test]
+fn root_changes_nothing_in_the_tree_of_a_user() {
+    let node = Node::real("p256", "expired");
+    lchown(&node.root, Some(1000), Some(1000)).unwrap();
+    for command in [
+        "run --yes",
+        "rollback --yes",
+        "runs prune --keep 0 --yes",
+        "backup create",
+    ] {
+        let words: Vec<&str> = command.split(' ').collect();
+        crate::means::refused(&node, &words, 5, "user 1000 can change");
+    }
+    node.run(&["inspect"]).exits(3);
+}
+
+#[test]
+fn units_requests_and_kubeconfigs_of_management_clusters_are_not_shared_with_users() {
+    let node = Node::real("p256", "expired");
+    let shared = node.root.with_file_name("shared");
+    let typed = |line: &str| {
+        let line = line.replace("DIR", shared.to_str().unwrap());
+        let line = line.replace("PKI", node.path("/etc/kubernetes/pki").to_str().unwrap());
+        node.run(&line.split(' ').collect::<Vec<_>>())
+    };
+    typed("csr generate --out DIR/cp1").exits(0);
+    fs::copy(
+        node.path("/etc/kubernetes/admin.conf"),
+        shared.join("cp1/config"),
+    )
+    .unwrap();
+    lchown(shared.join("cp1"), Some(1000), Some(1000)).unwrap();
+    fs::set_permissions(&shared, fs::Permissions::from_mode(0o1777)).unwrap();
+    for line in [
+        "handover --out DIR",
+        "csr sign DIR --node cp1 --profile kubeadm --ca-cert PKI/ca.crt --ca-key PKI/ca.key",
+        "inspect --kubeconfig DIR/cp1/config --tenant a",
+    ] {
+        typed(line).exits(5).says("can be changed by user");
+    }
+    typed("handover --out DIR/new").exits(0);
+}

@@ -99,8 +99,63 @@ fn a_copy_of_what_was_on_a_stick_cannot_look_different_to_the_operator() {
 fn no_signing_key_and_no_ca_for_a_bundle_is_taken_from_a_stick() {
     let script = r#"ssh-keygen -q -t ed25519 -N '' -f key; cp key "$pki/ca.crt" stick
         refused 'is on a removable disk' ca bundle stick/ca.crt
+        openssl pkcs8 -topk8 -v2 aes-256-cbc -in "$pki/ca.key" -passout pass:secret -out stick/ca.key
+        for key in stick/ca.key -; do
+            refused 'ca.crt is on a removable disk' csr sign stick --profile kubeadm --ca-cert stick/ca.crt --ca-key $key </dev/null
+        done
         refused 'others may know this secret' run --all --yes --sign-key stick/key
         cat key | rk run --all --yes --sign-key /dev/fd/3 3<&0
         rk audit verify root/var/lib/rescue-kit/runs/*/audit.tar.gz --signer key.pub"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_kubeconfig_is_written_to_a_stick() {
+    let script = "for command in 'user --client-name jane' break-glass; do
+            refused 'is on a removable disk' kubeconfig $command --out stick/config --yes
+        done";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_passphrase_from_a_pipe_also_encrypts_the_second_copy() {
+    let script = r#"piped() { echo strong | rk "$@" --passphrase-file /dev/fd/3 3<&0; }
+        refused 'was not open' backup create --to stick --encrypt-to passphrase --passphrase-file /dev/fd/3 3<&-
+        piped backup create --to . --encrypt-to passphrase; rm "$pki/sa.pub"
+        piped backup restore backup-* --sha256 "$(cat backup-* | sha256sum | cut -c -64)" --backup-to stick --encrypt-to passphrase --yes
+        piped backup verify stick/backup-*"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_plain_copy_has_no_key_of_a_damaged_ca_and_no_kubeconfig_of_root() {
+    let script = r#"cp "$pki/ca.key" "$pki/sa.key"; : >"$pki/ca.crt"; mkdir -p root/root/.kube; echo token >root/root/.kube/config
+        rk backup create --to stick; tar -tf stick/backup-* >names
+        grep -q apiserver.key names; ! grep -E '[cs]a.key|[.]kube' names"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_answers_file_names_the_readers_and_no_signer_hides_behind_another() {
+    let script = r#"echo 'encrypt-to = "passphrase"' >answers
+        rk run --answers answers 2>&1 | grep -q consent
+        ssh-keygen -q -t ed25519 -N '' -f shown; openssl genpkey -algorithm ed25519 -out hidden
+        { echo "jane $(cat shown.pub)"; openssl pkey -in hidden -pubout; } >signer
+        rk run --all --yes --sign-key hidden
+        ! rk audit verify root/var/lib/rescue-kit/runs/*/audit.tar.gz --signer signer"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn neither_a_renewal_nor_a_backup_of_a_wrong_clock_turns_a_rotation_around() {
+    let script = r#"cp -a root other; later=$(date -u -d tomorrow +%FT%TZ)
+        rk --root other --now "$later" ca renew ca --yes; rk --root other ca export --out stick/renewed
+        rk --now "$later" backup create --to stick
+        rk ca rotate begin --out new --yes; rk ca rotate trust --from new --yes
+        refused 'is being replaced' run --ca-from stick/renewed --now "$later" --yes
+        cp -a root renewed; rk --root renewed --now "$later" ca renew etcd-ca --yes
+        refused 'still signs with the older' --root renewed --now "$later" ca rotate drop etcd-ca --yes
+        rk ca rotate sign --from new --yes
+        refused 'would undo the rotation' backup restore stick/backup-* --yes"#;
     with_stick("ext4", script);
 }

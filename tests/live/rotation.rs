@@ -304,7 +304,21 @@ fn a_lost_key_is_followed_by_another_before_the_controller_manager_misses_it() {
     lab.shell("cp1", &format!("rm {PKI}/ca.key"));
     lab.kit("cp1", &["inspect"]).exits(3).says("RK0021");
     begin(&lab, &["ca"]);
-    for phase in ["trust", "sign", "drop"] {
+    lab.kit(
+        "cp1",
+        &[
+            "ca",
+            "rotate",
+            "trust",
+            "--from",
+            NEW,
+            "--key-is-lost",
+            "--yes",
+        ],
+    )
+    .ok();
+    lab.assert_recovered("cp1");
+    for phase in ["sign", "drop"] {
         turn(&lab, "cp1", phase).ok();
         lab.assert_recovered("cp1");
     }

@@ -7,13 +7,11 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use rustix::fs::OFlags;
-
 use crate::cli::error::{Failure, meant};
 use crate::cli::exit::Exit;
 use crate::diagnose::defect::RenewBefore;
 use crate::host::clock;
-use crate::host::fs::{Disk, StoreError, medium, refuse_escape, rights};
+use crate::host::fs::{Disk, StoreError, medium, open_confined, rights};
 use crate::host::removable::Medium;
 use crate::node::profile::{Profile, duration};
 use crate::ops::origin::{Approval, Signed};
@@ -79,8 +77,8 @@ fn cluster(global: &Global) -> Result<Option<ClusterChoice>, Failure> {
             return Err(Failure::usage(text, hint));
         },
     };
-    // It can name any file of this machine as the token, and the server that gets it.
-    refuse_foreign(&kubeconfig)?;
+    // It can name any file of this machine as the token, the server that gets it, and a program that kubectl runs.
+    refuse_changeable(&kubeconfig)?;
     let (namespace, name) = match tenant.split_once('/') {
         Some((namespace, name)) => (namespace, Some(name.to_owned())),
         None => (tenant.as_str(), None),
@@ -324,20 +322,13 @@ const NOT_REGULAR: &str = "is not a regular file";
 /// Reads a file that the operator named, of at most `limit` bytes. Refuses FIFOs, which could block.
 pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
     use std::io::Read;
-    use std::os::unix::fs::OpenOptionsExt;
     let unreadable = |error: std::io::Error| Failure::unreadable(path, &error);
     let on = medium(path)?;
     // Opening a device can do something, such as start a watchdog.
     if !path.metadata().map_err(unreadable)?.is_file() {
         return Err(unusable(path, NOT_REGULAR));
     }
-    // Another user may put a FIFO in its place at any time.
-    let flags = OFlags::NONBLOCK.union(OFlags::NOCTTY).bits().cast_signed();
-    let file = std::fs::File::options()
-        .read(true)
-        .custom_flags(flags)
-        .open(path);
-    let file = file.map_err(unreadable)?;
+    let file = open_confined(path)?;
     let metadata = file.metadata().map_err(unreadable)?;
     // Another user's link can lead to what the kernel says about his process, and he can let the reader wait for ever.
     let is_of_kernel = rustix::fs::fstatfs(&file).is_ok_and(|found| found.f_type == rights::PROC);
@@ -345,7 +336,6 @@ pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
     if is_of_kernel || has_become_link || !metadata.is_file() {
         return Err(unusable(path, NOT_REGULAR));
     }
-    refuse_escape(path, file.as_fd())?;
     if metadata.len() > limit {
         let why = format!("is larger than {} MiB", limit >> 20);
         return Err(unusable(path, &why));
@@ -388,8 +378,11 @@ pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
     if at.exists() && !at.is_dir() && !at.is_file() {
         return Err(unusable(path, NOT_REGULAR));
     }
-    // A link on a stick is refused, without the advice to copy what it leads to.
+    // A link on a stick or of another user is refused, without the advice to copy what it leads to.
     medium(path)?;
+    if at.is_file() {
+        open_confined(path)?;
+    }
     let disk = Disk::open(Path::new("/"))?;
     let inside = if at.is_dir() {
         disk.list(&at)?

@@ -10,7 +10,7 @@ use crate::pki::cert::Cert;
 use crate::pki::crypto::{self, CryptoError};
 use crate::pki::issue::Authority;
 use crate::pki::key::PrivateKey;
-use crate::pki::name::{printable, quoted_path};
+use crate::pki::name::quoted_path;
 use crate::pki::pem;
 
 pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Failure> {
@@ -54,7 +54,11 @@ fn key(context: &Context, args: &Sign) -> Result<PrivateKey, Failure> {
     let refuse = |why: String, hint: &str| {
         Failure::new(Exit::Refused, format!("{} {why}", path.display()), hint)
     };
-    let text = secret::read(path)?;
+    // Only the certificate shows that nobody exchanged the encrypted keys of two CAs.
+    if secret::is_open(path) {
+        config::refuse_foreign(&args.ca_cert)?;
+    }
+    let text = secret::read(context, path)?;
     if text.starts_with(b"age-encryption.org/")
         || text.starts_with(b"-----BEGIN AGE ENCRYPTED FILE")
     {
@@ -78,7 +82,9 @@ fn key(context: &Context, args: &Sign) -> Result<PrivateKey, Failure> {
             refuse(error.to_string(), &hint)
         });
     };
-    let of = printable(&path.display().to_string());
+    // PKCS#8 does not notice changes. Whoever can change both files can have parts of the key compared with keys that he knows.
+    config::refuse_foreign(&args.ca_cert)?;
+    let of = path.display().to_string();
     let passphrase = secret::passphrase(context, args.passphrase_file.as_deref(), &of)?;
     crypto::unseal(&sealed.der, passphrase.as_bytes()).map_err(|error| {
         let hint = match error {

@@ -5,7 +5,7 @@ mod questions;
 mod requests;
 mod unfinished;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use crate::cli::args::{Arguments, Command, Global, Keeping, PolicyArgs};
 use crate::cli::config;
@@ -225,11 +225,7 @@ impl<'a> Visit<'a> {
             &ready.keeping,
             &|_| None,
         )? {
-            Ok(done) => Ok(Step::Ended(show(
-                &context,
-                &done,
-                ready.keeping.backup_to.as_deref(),
-            ))),
+            Ok(done) => Ok(Step::Ended(show(&context, &done))),
             Err(RescueError::Overtaken { source, .. }) => {
                 let text = format!("{source}; nothing was changed; inspecting the node again");
                 stderr(&labelled("rescue-kit:", "rescue-kit:", &printable(&text)));
@@ -299,8 +295,8 @@ impl Ready {
     }
 }
 
-/// Shows the result. `copy` is the directory with the second copy of the backup.
-fn show(context: &Context, done: &Done, copy: Option<&Path>) -> Exit {
+/// Shows the result.
+fn show(context: &Context, done: &Done) -> Exit {
     let text = screens::result(
         &screens::Result {
             end: done.end,
@@ -313,11 +309,12 @@ fn show(context: &Context, done: &Done, copy: Option<&Path>) -> Exit {
                 .join(crate::apply::run_dir::AUDIT)
                 .display()
                 .to_string(),
-            copy: copy.map(|copy| {
-                copy.join(crate::apply::run_dir::copy(&done.run))
-                    .display()
-                    .to_string()
-            }),
+            signer: &done.audit.fingerprint,
+            copies: done
+                .copies
+                .iter()
+                .map(|copy| (copy.path.as_path(), copy.sha256))
+                .collect(),
             run: &done.run,
             undo: done.may_undo.then(|| undo(context, &done.run)),
             renewed_authorities: {

@@ -84,7 +84,7 @@ fn take_up(
     let done = execution::with_options(&context, &Keeping::default(), 0, |options| {
         rescue::resume_or_roll_back(target, name, way, options)
     })??;
-    Ok(show(&context, &done, None))
+    Ok(show(&context, &done))
 }
 
 /// Describes the run: its operator, its start, and how many places it has replaced.

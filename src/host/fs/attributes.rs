@@ -19,6 +19,9 @@ const NOT_COPIED: [&str; 5] = [
     "trusted.overlay.",
 ];
 
+/// The most bytes in all attributes of a file. Some file systems let a user store hundreds of megabytes there.
+const MOST_BYTES: usize = 128 << 10;
+
 /// An attribute that could not be set or removed.
 pub(super) struct AttributeError {
     pub(super) name: String,
@@ -27,10 +30,11 @@ pub(super) struct AttributeError {
 
 /// The attributes of an open file that a replacement keeps, with their values in Base64.
 pub(super) fn read(file: BorrowedFd<'_>) -> Result<BTreeMap<String, String>, Errno> {
-    let mut found = BTreeMap::new();
+    let (mut found, mut room) = (BTreeMap::new(), MOST_BYTES);
     for name in names(file)? {
         match value(|buffer| rustix::fs::fgetxattr(file, name.as_str(), buffer)) {
             Ok(value) => {
+                room = room.checked_sub(value.len()).ok_or(Errno::TOOBIG)?;
                 found.insert(name, BASE64.encode(value));
             },
             // Removed since it was listed.

@@ -4,10 +4,11 @@
 //! followed once, and everything else is done relative to the directory that was found.
 
 use std::ffi::OsString;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::fs::File;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, Stat};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
@@ -169,20 +170,31 @@ pub fn medium(path: &Path) -> Result<Option<Medium>, StoreError> {
     Ok(nearest(path)?.and_then(|file| Medium::of(file.as_fd())))
 }
 
-/// Refuses an open file unless its path leads there without a link of another user out of his directories.
-pub fn refuse_escape(path: &Path, file: BorrowedFd<'_>) -> Result<(), StoreError> {
-    if is_descriptor(path) {
-        return Ok(());
-    }
-    let open = rustix::fs::fstat(file).map_err(failed!(Read, path))?;
-    let is_open = |stat: Stat| (stat.st_dev, stat.st_ino) == (open.st_dev, open.st_ino);
-    let place = Place::File(absolute(path)?);
-    let path = path.to_path_buf();
-    match Disk::open(Path::new("/"))?.entry(&place)? {
-        Observed::Present(entry) if entry.stat.is_some_and(is_open) => Ok(()),
-        Observed::Unknown(why) => Err(StoreError::Refused { path, why }),
-        _ => Err(StoreError::Changed { path }),
-    }
+/// Opens a file for reading, without waiting. Follows no link of another user out of his directories.
+pub fn open_confined(path: &Path) -> Result<File, StoreError> {
+    let flags = OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let opened = if is_descriptor(path) {
+        retry(|| rustix::fs::open(path, flags, Mode::empty()))
+    } else {
+        match Disk::open(Path::new("/"))?.entry(&Place::File(absolute(path)?))? {
+            Observed::Present(at) => retry(|| {
+                rustix::fs::openat(
+                    &at.directory,
+                    &at.name,
+                    flags | OFlags::NOFOLLOW,
+                    Mode::empty(),
+                )
+            }),
+            Observed::Absent => Err(Errno::NOENT),
+            Observed::Unknown(why) => {
+                return Err(StoreError::Refused {
+                    path: path.to_path_buf(),
+                    why,
+                });
+            },
+        }
+    };
+    opened.map(File::from).map_err(failed!(Read, path))
 }
 
 /// The last file or directory that a path reaches.

@@ -139,6 +139,7 @@ pub(super) fn observed_error<T>(
         (Errno::LOOP, _) => LOOP.to_owned(),
         (Errno::NOTDIR, _) => "lies below something that is not a directory".to_owned(),
         (Errno::NAMETOOLONG, _) => "has a name that is too long".to_owned(),
+        (Errno::TOOBIG, _) => "has extended attributes that are too large".to_owned(),
         (Errno::AGAIN, _) => "cannot be read without blocking".to_owned(),
         _ => return Err(failed!(Read, at.path())(error)),
     };

@@ -23,7 +23,7 @@ mod swap;
 mod together;
 mod walk;
 
-pub use destination::{Destination, is_descriptor, medium, refuse_escape};
+pub use destination::{Destination, is_descriptor, medium, open_confined};
 pub use disk::Disk;
 pub use lock::{Holder, Lock};
 pub use rights::Rights;
@@ -41,6 +41,8 @@ use lock::OptionalHolder;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
+    #[error("user {uid} can change {}, so root changes nothing in it", path.display())]
+    RootOfUser { path: PathBuf, uid: u32 },
     #[error("cannot set the extended attribute {} of {}", name.escape_debug(), path.display())]
     Attribute {
         path: PathBuf,

@@ -13,11 +13,11 @@ use rustix::io::Errno;
 use rustix::process::{Gid, Uid, geteuid, getuid};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 
-use super::StoreError;
 use super::attributes::{Writer, acl_writer};
 use super::descriptor::file_type;
 use super::disk::{Disk, check};
 use super::walk::{MAX_LINKS, entry, read_link, walk_with};
+use super::{StoreError, failed};
 use crate::host::removable::mount_table;
 
 /// `FUSE_SUPER_MAGIC` and `PROC_SUPER_MAGIC` of `linux/magic.h`.
@@ -187,6 +187,22 @@ impl Disk {
         })
     }
 
+    /// Refuses to let root work in a copied tree of another user. He can move files of root's into it, which he cannot read, and have
+    /// them used, given to him or deleted.
+    pub fn refuse_root_of_user(&self) -> Result<(), StoreError> {
+        if self.is_live() || !geteuid().is_root() {
+            return Ok(());
+        }
+        let stat = rustix::fs::fstat(self.handle()).map_err(failed!(Open, self.root()))?;
+        match Rights::writer(self.handle(), &stat, 0) {
+            Rights::Own => Ok(()),
+            Rights::User { uid, .. } => Err(StoreError::RootOfUser {
+                path: self.root().to_path_buf(),
+                uid,
+            }),
+        }
+    }
+
     /// Returns the rights of the user who can add files to a directory.
     pub fn rights_in(&self, directory: &Path) -> Result<Rights, StoreError> {
         let directory = std::path::absolute(directory).map_err(|source| StoreError::Open {
@@ -239,7 +255,7 @@ impl Disk {
             let (directory, file, stat) = match found {
                 Ok(found) => found,
                 // Whoever can make files in a directory can make the missing one, also in a sticky directory.
-                Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) if rights == Rights::Own => {
+                Err(Errno::NOENT | Errno::NOTDIR) if rights == Rights::Own => {
                     rights = adds;
                     break;
                 },

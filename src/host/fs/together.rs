@@ -10,6 +10,7 @@ use rustix::process::geteuid;
 use super::descriptor::sync_directory;
 use super::rundir::{Missing, RunDir};
 use super::{Destination, Disk, Rights, StoreError, failed, retry};
+use crate::host::removable::Medium;
 
 /// Holds the files until all of them are written.
 const STAGE: &str = ".rescue-kit.new";
@@ -23,6 +24,7 @@ pub type NewFile<'a> = (&'a str, &'a [u8]);
 /// Who can read new files.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Readers {
+    /// All, if no other user can replace the files.
     All,
     Owner,
     /// The owner, if no other user can replace the files.
@@ -43,10 +45,11 @@ pub fn write_together(
     };
     let to = Destination::make(directory, mode)?;
     let write = || {
-        if readers == Readers::OwnerAlone {
+        if readers != Readers::Owner {
             Disk::open(Path::new("/"))?.refuse_others_in(&to.dir.path())?;
         }
-        to.dir.complete()?;
+        to.dir
+            .complete(|left| files.iter().any(|(name, _)| *name == left))?;
         for (name, _) in files {
             if to.dir.exists(name)? {
                 let path = to.dir.path().join(name);
@@ -65,7 +68,7 @@ pub fn write_together(
 /// Ends what an interrupted [`write_together`] left in a directory of this host: completes it, or removes it.
 pub fn complete_together(directory: &Path) -> Result<(), StoreError> {
     if directory.is_dir() {
-        RunDir::on_host(directory)?.complete()?;
+        RunDir::on_host(directory)?.complete(|_| true)?;
     }
     Ok(())
 }
@@ -115,8 +118,12 @@ impl RunDir {
     fn open_stage(&self, path: PathBuf) -> Result<Self, StoreError> {
         let stage = self.inside(STAGE)?;
         let is_ours = |stage: &Self| {
-            let stat = rustix::fs::fstat(stage.open_directory("")?)?;
-            Ok(stat.st_uid == geteuid().as_raw())
+            let (inner, outer) = (stage.open_directory("")?, self.open_directory("")?);
+            let owner = rustix::fs::fstat(&inner)?.st_uid;
+            // A desktop mounts a stick so that all files belong to its user.
+            Ok(owner == geteuid().as_raw()
+                || owner == rustix::fs::fstat(&outer)?.st_uid
+                    && Medium::of(outer.as_fd()).is_some())
         };
         match stage {
             Some(stage)
@@ -130,8 +137,8 @@ impl RunDir {
     }
 
     /// Ends what an interrupted call left. Where others can make files, it may be something else that was given this name, such as a
-    /// private directory of root's, so it is refused.
-    fn complete(&self) -> Result<(), StoreError> {
+    /// private directory of root's, so it is refused. So are files that the caller does not expect: they may have come hidden in a copy.
+    fn complete(&self, is_expected: impl Fn(&str) -> bool) -> Result<(), StoreError> {
         let path = self.path().join(STAGE);
         let own = self.open_directory("").map_err(failed!(Open, path))?;
         let stat = rustix::fs::fstat(&own).map_err(failed!(Open, path))?;
@@ -144,6 +151,10 @@ impl RunDir {
             };
         }
         if let Some(stage) = self.inside(STAGE)? {
+            let list = stage.read(LIST)?.unwrap_or_default();
+            if !String::from_utf8_lossy(&list).lines().all(is_expected) {
+                return Err(StoreError::Exists { path });
+            }
             self.put_in_place(&stage, &mut Vec::new())?;
         }
         self.remove_tree(STAGE)
@@ -207,8 +218,10 @@ mod tests {
         ] {
             fs::write(at(name), text).unwrap();
         }
-        let new = [("other", &b"x"[..])];
-        let written = write_together(place.path(), &new, Readers::All);
+        let other = write_together(place.path(), &[("other", b"x")], Readers::Owner);
+        assert!(matches!(other, Err(StoreError::Exists { path }) if path == at(STAGE)));
+        let new = [("ca.crt", &b"x"[..])];
+        let written = write_together(place.path(), &new, Readers::Owner);
         assert!(matches!(written, Err(StoreError::Exists { path }) if path == at("ca.crt")));
         assert_eq!(fs::read(at("ca.crt")).unwrap(), b"theirs");
     }
@@ -220,7 +233,7 @@ mod tests {
         fs::create_dir(&private).unwrap();
         fs::write(private.join("key"), "").unwrap();
         fs::set_permissions(place.path(), fs::Permissions::from_mode(0o1777)).unwrap();
-        let written = write_together(place.path(), &[("new", b"x")], Readers::All);
+        let written = write_together(place.path(), &[("new", b"x")], Readers::Owner);
         assert!(matches!(written, Err(StoreError::Exists { .. })));
         assert!(private.join("key").exists());
     }

@@ -25,8 +25,8 @@ pub(super) const ESCAPES: Errno = Errno::XDEV;
 /// As in the kernel (`MAXSYMLINKS`).
 pub(super) const MAX_LINKS: usize = 40;
 
-/// How deep a path may lead: each directory on the way stays open.
-const DEEPEST: usize = 256;
+/// How many directories and links a path may pass. Each directory stays open, and links can lead up and down for minutes.
+const MOST_STEPS: usize = 256;
 
 /// Flags of a handle for `*at` calls: needs no read permission and leaves the access time alone.
 pub(super) const HANDLE: OFlags = OFlags::PATH
@@ -130,8 +130,12 @@ fn descend<'a>(
         inside: Vec::new(),
     };
     let mut ahead: VecDeque<OsString> = components(path).collect();
-    let mut links = 0;
+    let (mut links, mut steps) = (0, 0);
     while let Some(name) = ahead.pop_front() {
+        steps += 1;
+        if steps + ahead.len() > MOST_STEPS {
+            return Err(Errno::LOOP);
+        }
         if name == ".." {
             parents.inside.pop();
             // Whoever decides by the last directory must see this one again.
@@ -142,9 +146,6 @@ fn descend<'a>(
             continue;
         }
         let Some(target) = parents.enter(name, &mut pass)? else {
-            if parents.inside.len() > DEEPEST {
-                return Err(Errno::LOOP);
-            }
             continue;
         };
         links += 1;
@@ -257,6 +258,7 @@ mod tests {
             ("ring2", "ring1"),
             ("ring1", "ring2"),
             ("/etc", "host"),
+            (&"a/../".repeat(200), "maze"),
         ] {
             symlink(target, root.path().join(name)).unwrap();
         }
@@ -276,6 +278,7 @@ mod tests {
             ("/../../../a/b/..", Ok("/a")),
             ("/absolute/..", Ok("/a")),
             ("/ring1/x", Err(Errno::LOOP)),
+            ("/maze", Err(Errno::LOOP)),
             ("/host", Err(Errno::NOENT)),
             ("/../../etc", Err(Errno::NOENT)),
             ("/a/file", Err(Errno::NOTDIR)),

@@ -15,13 +15,18 @@ impl Kube {
     ///
     /// A refusal with status 401 means that the API server does not accept the credential.
     pub fn accepts_us(&self) -> Result<Option<String>, KubeError> {
-        match self.who_am_i() {
+        // A user's kubeconfig names any server, and parsed JSON takes sixty times its size.
+        let brief = Self {
+            most: 256 << 10,
+            ..self.clone()
+        };
+        match brief.who_am_i() {
             Ok((name, _)) => Ok(Some(name)),
             // RBAC forbids the review to a known user. By default, every authenticated user may create it.
             Err(KubeError::Status {
                 code: 403, message, ..
             }) if !message.contains("system:anonymous") => Ok(None),
-            Err(error) if error.code() == Some(404) => match self.get("/api") {
+            Err(error) if error.code() == Some(404) => match brief.get("/api") {
                 Err(error) if error.code() != Some(403) => Err(error),
                 _ => Ok(None),
             },

@@ -107,12 +107,17 @@ const VALUE: &str = "rescue-kit/value";
 #[derive(Clone)]
 pub struct Kube {
     client: Client,
+    /// The longest answer that is parsed, in bytes.
+    most: usize,
 }
 
 impl Kube {
     /// Does not connect yet.
     pub fn new(client: Client) -> Self {
-        Self { client }
+        Self {
+            client,
+            most: usize::MAX,
+        }
     }
 
     /// The checks of `/readyz`, and whether each passes. The API server is ready if all pass.
@@ -329,6 +334,12 @@ impl Kube {
         body: Option<&[u8]>,
     ) -> Result<Value, KubeError> {
         let response = self.client.request(method, path, kind, body)?;
+        if response.body.len() > self.most {
+            return Err(KubeError::Malformed {
+                path: path.to_owned(),
+                why: "it is too long",
+            });
+        }
         if !is_success(&response) {
             return Err(refusal(path, &response));
         }

@@ -2,8 +2,6 @@
 
 pub mod splice;
 
-use std::cell::Cell;
-
 use serde_saphyr::granit_parser::{Event, Marker, Parser, ScalarStyle, Span, StructureStyle};
 use serde_saphyr::{MergeKeyPolicy, alias_limits, from_str_with_options, options};
 use zeroize::Zeroizing;
@@ -12,6 +10,10 @@ use crate::pki::name::printable;
 
 /// The most nodes times aliases: whoever follows an alias looks at each node. Real files have a few aliases.
 const MOST_LOOKS: usize = 1_000_000;
+
+/// The limits of serde-saphyr for nesting and nodes.
+const DEEPEST: usize = 64;
+const MOST_NODES: usize = 250_000;
 
 /// The most nodes that all aliases together may stand for. A user can have hundreds of such files.
 const MOST_EXPANDED: usize = 10_000;
@@ -59,19 +61,28 @@ pub enum Kind {
 /// Parses a single document. Refuses duplicate keys, merge keys, further documents, aliases that expand too far, and what kubectl reads
 /// differently: it follows YAML 1.1.
 pub fn parse(text: &str) -> Result<Node, YamlError> {
-    // For kubectl these end a line, so what seems to be a comment could be a value.
-    if let Some(at) = text.find(['\u{85}', '\u{2028}', '\u{2029}']) {
+    // For kubectl these end a line, so what seems to be a comment could be a value. Control characters hide values on a terminal.
+    let hides = |c: char| c.is_control() && c != '\t' || matches!(c, '\u{2028}' | '\u{2029}');
+    if let Some(index) = text.lines().position(|line| line.contains(hides)) {
         return Err(YamlError::Syntax {
-            line: 1 + text[..at].matches('\n').count() as u64,
-            cause: "it has a line end that programs read differently".to_owned(),
+            line: 1 + index as u64,
+            cause: "it has a control character or a line end that programs read differently"
+                .to_owned(),
         });
     }
+    // First, because serde-saphyr can take gigabytes for keys that are collections.
+    let root = tree(text)?;
+    refuse_excess(text)?;
+    Ok(root)
+}
+
+/// serde-saphyr enforces these limits, but does not return positions and styles. So the text is parsed twice.
+fn refuse_excess(text: &str) -> Result<(), YamlError> {
     let strict = options! {
         merge_keys: MergeKeyPolicy::Error,
         with_snippet: false,
         alias_limits: alias_limits! { max_total_replayed_events: MOST_EXPANDED },
     };
-    // serde-saphyr enforces these limits, but does not return positions and styles. So the text is parsed twice.
     from_str_with_options::<serde::de::IgnoredAny>(text, strict).map_err(|error| {
         // Snippets would quote values, so they are off.
         let line = error.location().map_or(0, |at| at.line());
@@ -80,36 +91,41 @@ pub fn parse(text: &str) -> Result<Node, YamlError> {
             cause: printable(&plain(&error.to_string())),
         }
     })?;
-    let (nodes, aliases) = (Cell::new(0_usize), Cell::new(0_usize));
-    let count = |event: &Event| {
-        nodes.set(nodes.get() + usize::from(event.is_node()));
-        aliases.set(aliases.get() + usize::from(matches!(event, Event::Alias(_))));
-    };
+    Ok(())
+}
+
+fn tree(text: &str) -> Result<Node, YamlError> {
+    let (mut nodes, mut aliases, mut depth) = (0_usize, 0_usize, 0_usize);
     let mut events = Parser::new_from_str(text).filter_map(|next| match next {
         Ok((Event::Comment(..) | Event::StreamStart | Event::DocumentStart(..), _)) => None,
-        Ok(found) => {
-            count(&found.0);
-            Some(Ok(found))
+        Ok((event, span)) => {
+            nodes += usize::from(event.is_node());
+            match event {
+                Event::Alias(_) => aliases += 1,
+                Event::MappingStart(..) | Event::SequenceStart(..) => depth += 1,
+                Event::MappingEnd | Event::SequenceEnd => depth = depth.saturating_sub(1),
+                _ => {},
+            }
+            let is_excess = depth > DEEPEST || nodes > MOST_NODES || nodes * aliases > MOST_LOOKS;
+            let line = span.start.line() as u64;
+            Some(if is_excess {
+                Err(YamlError::Syntax {
+                    line,
+                    cause: TOO_MUCH.to_owned(),
+                })
+            } else {
+                Ok((event, span))
+            })
         },
-        Err(error) => {
-            let line = u64::try_from(error.marker().line()).unwrap_or(u64::MAX);
-            Some(Err(YamlError::Syntax {
-                line,
-                cause: "the text is not YAML".to_owned(),
-            }))
-        },
+        Err(error) => Some(Err(YamlError::Syntax {
+            line: error.marker().line() as u64,
+            cause: printable(&plain(&error.info())),
+        })),
     });
-    let root = match events.next().transpose()? {
-        Some((event, span)) if event.is_node() => node(event, span, &mut events, false)?,
-        _ => return Err(YamlError::Empty),
-    };
-    if nodes.get().saturating_mul(aliases.get()) > MOST_LOOKS {
-        return Err(YamlError::Syntax {
-            line: 0,
-            cause: TOO_MUCH.to_owned(),
-        });
+    match events.next().transpose()? {
+        Some((event, span)) if event.is_node() => node(event, span, &mut events, false),
+        _ => Err(YamlError::Empty),
     }
-    Ok(root)
 }
 
 const TOO_MUCH: &str = "it nests or expands beyond any real file";
@@ -239,7 +255,7 @@ impl Node {
 type Found<'a> = (Event<'a>, Span);
 type Events<'a, 'b> = dyn Iterator<Item = Result<Found<'a>, YamlError>> + 'b;
 
-/// Builds the node that starts with `event`. serde-saphyr has limited the depth to 64 before.
+/// Builds the node that starts with `event`.
 fn node<'a>(
     event: Event<'a>,
     span: Span,
@@ -318,6 +334,30 @@ fn nodes(events: &mut Events<'_, '_>, in_flow: bool) -> Result<(Vec<Node>, Marke
 #[cfg(test)]
 mod tests {
     use super::parse;
+
+    #[test]
+    fn keys_that_are_collections_are_refused_before_aliases_are_followed() {
+        let text = format!(
+            "a: &a [{}]\n? [{}]\n: b\n",
+            "x,".repeat(200),
+            "*a,".repeat(200)
+        );
+        assert!(
+            parse(&text)
+                .err()
+                .unwrap()
+                .to_string()
+                .contains("no plain text")
+        );
+    }
+
+    #[test]
+    fn no_value_hides_from_the_terminal() {
+        assert!(parse("a: b\r\nc: d\r\n").is_ok());
+        for text in ["a: b\rc: d\n", "a: b # \u{1b}[2K\n"] {
+            assert!(parse(text).is_err(), "{text:?}");
+        }
+    }
 
     /// Any user can have hundreds of such files, and each would take a second.
     #[test]

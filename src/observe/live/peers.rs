@@ -9,6 +9,7 @@ use crate::node::profile::Role;
 use crate::observe::clients::{Access, with_causes};
 use crate::pki::cert::Cert;
 use crate::pki::crypto;
+use crate::pki::san::San;
 use crate::pki::utc::Utc;
 
 /// The timeout for a member's answer.
@@ -154,6 +155,10 @@ fn state(at: SocketAddr, anchors: &[Cert], now: Utc) -> Outcome {
     let signed = |ca: &Cert| leaf.issuer == ca.subject && crypto::verify(&leaf, ca).is_ok();
     if !anchors.iter().any(signed) {
         return Outcome::Fail(format!("serves a certificate of another CA at {at}"));
+    }
+    // etcd checks this, too. A user of that machine could forward the port to another member.
+    if !leaf.sans.contains(&San::Ip(at.ip())) {
+        return Outcome::Fail(format!("serves a certificate for other addresses at {at}"));
     }
     if leaf.not_after < now {
         return Outcome::Fail(format!(

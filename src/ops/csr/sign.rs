@@ -9,7 +9,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use crate::host::clock::Stopwatch;
-use crate::host::fs::{RunDir, StoreError};
+use crate::host::fs::{Disk, Rights, RunDir, StoreError};
 use crate::host::parallel;
 use crate::node::profile::{ETCD_CAS, Profile};
 use crate::ops::csr::files::{Files, Text};
@@ -491,10 +491,24 @@ impl Folder<'_> {
 
 /// Returns the empty name for the folder itself if it has a manifest, else the names of everything in it.
 fn folders(root: &RunDir) -> Result<Vec<String>, StoreError> {
-    if root.exists(MANIFEST)? {
-        return Ok(vec![String::new()]);
+    let is_one = root.exists(MANIFEST)?;
+    let names = if is_one {
+        vec![MANIFEST.to_owned()]
+    } else {
+        root.list("")?
+    };
+    // In a directory such as `/tmp`, any user can add requests.
+    if let Rights::User { uid, .. } = Disk::open(Path::new("/"))?.rights_in(&root.path())? {
+        for name in &names {
+            if root.is_of_others(name)? {
+                return Err(StoreError::Others {
+                    path: root.path(),
+                    uid,
+                });
+            }
+        }
     }
-    root.list("")
+    Ok(if is_one { vec![String::new()] } else { names })
 }
 
 /// The error without the file's name, which the row has already.

@@ -270,11 +270,11 @@ impl Kit {
         dir.write(UNFINISHED, self.sums.as_bytes())?;
         let kept: Vec<&str> = self.all().map(|file| file.name.as_str()).collect();
         let obsolete = old.into_iter().flatten().map(String::as_str);
-        let obsolete = obsolete.chain(
-            old.map_or(&[][..], |_| &file_signature::FILES)
+        if old.is_some() && self.signatures.is_empty() {
+            file_signature::FILES
                 .iter()
-                .copied(),
-        );
+                .try_for_each(|name| dir.remove_file(name))?;
+        }
         // Another user of the directory may have written the list, and lead its names to files that he cannot delete.
         let rights = Disk::open(Path::new("/"))?.rights_in(&dir.path())?;
         for name in obsolete.filter(|name| !kept.contains(name)) {

@@ -41,6 +41,8 @@ pub struct Rotation {
     pub pairs: BTreeMap<String, Option<NewPair>>,
     /// Let the new CA sign even if copies in API objects do not contain it yet.
     pub despite_copies: bool,
+    /// The operator says that this node had the key of a CA, and may get the new one at once.
+    pub key_is_lost: bool,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -119,7 +121,7 @@ pub(super) fn turn(
         profile,
     };
     match (rotation.phase, successor) {
-        (Phase::Trust, Some(successor)) => seen.trust(successor),
+        (Phase::Trust, Some(successor)) => seen.trust(successor, rotation.key_is_lost),
         (Phase::Sign, Some(successor)) => seen.sign(successor, rotation.despite_copies),
         (Phase::Drop, successor) => seen.drop(successor),
         (Phase::Trust | Phase::Sign, None) => refuse(
@@ -158,7 +160,7 @@ struct OnNode<'a> {
 }
 
 impl OnNode<'_> {
-    fn trust(&self, successor: &Successor) -> Result<RotationChange, Finding> {
+    fn trust(&self, successor: &Successor, key_is_lost: bool) -> Result<RotationChange, Finding> {
         self.refuse_unsuitable(successor)?;
         let mut chain: Vec<Cert> = self.held();
         let missing = successor.chain.iter().filter(|cert| !chain.contains(cert));
@@ -167,6 +169,15 @@ impl OnNode<'_> {
         // If the former CA's key is lost, only the new CA can sign from now on.
         let is_lost = self.authority.key == Observed::Absent && !self.authority.external;
         let new_key = successor.key.as_ref().filter(|_| is_lost);
+        // The files of a worker can look like those of such a control plane.
+        if new_key.is_some() && !key_is_lost {
+            let hint = "name a directory that has only the .crt files; only for a control plane that lost the key: --key-is-lost";
+            return Err(refusal(
+                self.authority,
+                "has no key on this node, which would get the new one",
+                hint,
+            ));
+        }
         let mut replacements = Vec::new();
         if let Some(key) = new_key {
             chain.sort_by_key(|cert| !successor.chain.contains(cert));

@@ -131,7 +131,7 @@ fn renewal(cluster: &Cluster, settings: &Settings) -> Vec<File> {
             name: "rescue-kit-renew.service",
             what: "renews leaves that end within 45 days; use it instead of other renewals",
             install: &[
-                "On this node, for unattended renewal: install -m 0644 rescue-kit-renew.* /etc/systemd/system",
+                "On this node, for unattended renewal: install -m 0644 rescue-kit-renew.service rescue-kit-renew.timer /etc/systemd/system",
             ],
             text: filled(
                 template::RENEW_SERVICE,

@@ -118,13 +118,16 @@ pub(super) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
     }
     let node = access.inventory.node_name();
     health.extend(approvals(kube, node));
-    match kube.leases("kube-node-lease") {
-        Ok(leases) => nodes(&leases, node, now, health),
-        Err(error) => {
-            let node = node.unwrap_or("node");
-            health.push(failed(CheckKind::Heartbeat, node, &error));
-        },
-    }
+    health.extend(node.map(|node| heartbeat(kube, node, now)));
+    // Each node writes its own lease, and can so make the list unreadable.
+    health.extend(match kube.leases("kube-node-lease") {
+        Ok(leases) => other_nodes(&leases, node, now),
+        Err(error) => Some(Check::unchecked(
+            CheckKind::Heartbeats,
+            "other nodes",
+            error.to_string(),
+        )),
+    });
 }
 
 /// Seconds without a renewal after which a holder has certainly given up its lease, and another one could take over: twice the lease's
@@ -172,31 +175,29 @@ pub(crate) fn first_few(names: &[String]) -> String {
     names[..names.len().min(5)].join(", ")
 }
 
-fn nodes(leases: &[(String, Lease)], own: Option<&str>, now: Utc, health: &mut Vec<Check>) {
-    let late = |lease: &Lease| seconds_since_renewal(lease, now).filter(|seconds| *seconds > GRACE);
-    if let Some(own) = own {
-        health.push(match leases.iter().find(|(name, _)| name == own) {
-            Some((_, lease)) => {
-                let failure = late(lease).map(|s| format!("was silent for {s} s"));
-                Check::new(CheckKind::Heartbeat, own, failure)
-            },
-            None => Check::new(
-                CheckKind::Heartbeat,
-                own,
-                Some("has no lease in kube-node-lease".to_owned()),
-            ),
-        });
-    }
+fn heartbeat(kube: &Kube, node: &str, now: Utc) -> Check {
+    let failure = match kube.lease("kube-node-lease", node) {
+        Ok(Some(lease)) => {
+            let late = seconds_since_renewal(&lease, now).filter(|seconds| *seconds > GRACE);
+            late.map(|seconds| format!("was silent for {seconds} s"))
+        },
+        Ok(None) => Some("has no lease in kube-node-lease".to_owned()),
+        Err(error) => return failed(CheckKind::Heartbeat, node, &error),
+    };
+    Check::new(CheckKind::Heartbeat, node, failure)
+}
+
+fn other_nodes(leases: &[(String, Lease)], own: Option<&str>, now: Utc) -> Option<Check> {
     let silent = silent(leases, now);
     let others = silent.into_iter().filter(|name| Some(name.as_str()) != own);
     let others: Vec<String> = others.collect();
-    if !others.is_empty() {
+    (!others.is_empty()).then(|| {
         let why = format!(
             "{} of {} nodes do not report ({}): their pods are evicted five minutes after the controllers work again",
             others.len(),
             leases.len(),
             first_few(&others)
         );
-        health.push(Check::new(CheckKind::Heartbeats, "other nodes", Some(why)));
-    }
+        Check::new(CheckKind::Heartbeats, "other nodes", Some(why))
+    })
 }

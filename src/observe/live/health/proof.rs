@@ -86,6 +86,7 @@ const REFUSERS: [(&str, &str); 4] = [
 /// The commands that save the object which refused a request and take it out of the way. The API server's message names it, or
 /// one of its webhooks.
 pub(crate) fn remedy(kube: &Kube, message: &str) -> Option<String> {
+    let message = of_api_server(message);
     REFUSERS.iter().find_map(|(path, kind)| {
         let listed = kube.get(path).ok()?;
         let is_named = |name: &Value| {
@@ -103,6 +104,14 @@ pub(crate) fn remedy(kube: &Kube, message: &str) -> Option<String> {
              later: kubectl create -f {name}.yaml"
         ))
     })
+}
+
+/// The part of a refusal that the API server wrote. After its name, a webhook can say anything, such as the name of another one.
+fn of_api_server(message: &str) -> &str {
+    let rest = message
+        .split_once("webhook \"")
+        .and_then(|(_, rest)| rest.split_once('"'));
+    &message[..message.len() - rest.map_or(0, |(_, rest)| rest.len())]
 }
 
 /// Reads one line of a static pod's log, which the API server must fetch from this node's kubelet.
@@ -162,7 +171,7 @@ fn aggregated(kube: &Kube, now: Utc, health: &mut Vec<Check>) {
                 let asked = kube.get(&format!("/apis/{group}/{version}"));
                 asked.err().map(|error| with_causes(&error))
             },
-            Some(condition) => Some(text(&condition["message"])),
+            Some(condition) => Some(format!("{:.500}", text(&condition["message"]))),
             None => Some("has no status yet".to_owned()),
         };
         let failure = match (due_server(kube, &service["spec"], now), failure) {
@@ -239,4 +248,15 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 
 fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_webhook_does_not_choose_what_the_hint_deletes() {
+        let said = r#"admission webhook "own" denied the request: webhook "other""#;
+        assert_eq!(of_api_server(said), r#"admission webhook "own""#);
+    }
 }
