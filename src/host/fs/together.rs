@@ -81,9 +81,10 @@ impl RunDir {
             for (name, bytes) in files {
                 match readers {
                     Readers::All => stage.publish(name, bytes)?,
-                    Readers::Owner | Readers::OwnerAlone => stage.write(name, bytes)?,
+                    Readers::Owner | Readers::OwnerAlone => stage.write_unsynced(name, bytes)?,
                 }
             }
+            stage.sync()?;
             let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
             stage.write(LIST, names.join("\n").as_bytes())?;
             self.put_in_place(&stage, &mut moved)?;
