@@ -4,6 +4,7 @@
 - name: Forget what the nodes said about themselves
   hosts: control_planes:workers
   gather_facts: false
+  vars_files: [vars/no_facts.yml]
   tasks:
     - name: Clear the facts
       ansible.builtin.meta: clear_facts

@@ -10,6 +10,7 @@
 - name: Plan
   hosts: control_planes:!given_up
   gather_facts: false
+  vars_files: [vars/no_facts.yml]
   become: true
   tasks:
     - name: Name the nodes that are left out

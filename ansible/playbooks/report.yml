@@ -9,6 +9,7 @@
 - name: Report
   hosts: control_planes:workers:!given_up
   gather_facts: false
+  vars_files: [vars/no_facts.yml]
   become: true
   ignore_unreachable: true
   timeout: "{{ rescue_kit_timeout | default(900) }}"

@@ -11,6 +11,7 @@
 - name: Look at all control planes
   hosts: control_planes:!given_up
   gather_facts: false
+  vars_files: [vars/no_facts.yml]
   become: true
   # `any_errors_fatal` would go on if a node cannot be reached.
   max_fail_percentage: 0
@@ -45,6 +46,7 @@
   # In the order of the inventory; the group has the order in which the nodes answered.
   hosts: "{{ groups.control_planes | default([]) | select('in', groups.rescue_kit_dead | default([])) | list + ['control_planes', '!given_up'] }}"
   gather_facts: false
+  vars_files: [vars/no_facts.yml]
   become: true
   serial: 1
   max_fail_percentage: 0
@@ -79,6 +81,7 @@
 - name: Renew the CA certificates of workers
   hosts: control_planes:workers:!given_up
   gather_facts: false
+  vars_files: [vars/no_facts.yml]
   become: true
   timeout: "{{ rescue_kit_timeout | default(900) }}"
   module_defaults: *module_defaults
@@ -94,6 +97,7 @@
 - name: Rescue workers, then verify all nodes
   hosts: control_planes:workers:!given_up
   gather_facts: false
+  vars_files: [vars/no_facts.yml]
   become: true
   timeout: "{{ rescue_kit_timeout | default(900) }}"
   module_defaults: *module_defaults

@@ -11,6 +11,7 @@
 - name: Require that every node has finished the phase before
   hosts: control_planes{{ ':workers' if rescue_kit_rotate | default('ca') == 'ca' }}:!given_up
   gather_facts: false
+  vars_files: [vars/no_facts.yml]
   become: true
   timeout: "{{ rescue_kit_timeout | default(900) }}"
   max_fail_percentage: 0
@@ -82,13 +83,16 @@
         that:
           - not rescue_kit_left.result.changed | default(false)
           - rescue_kit_phase != 'drop' or not rescue_kit_is_worker or rescue_kit_of_former_ca | length == 0
-        fail_msg: "this node has not finished the phase `{{ rescue_kit_before[rescue_kit_phase] }}`: repeat that first"
+        fail_msg: >-
+          this node has not finished the phase `{{ rescue_kit_before[rescue_kit_phase] }}`: repeat that first. A worker's kubelet-serving
+          with addresses is signed only by hand: csr sign --allow-name
         quiet: true
       when: rescue_kit_phase in rescue_kit_before
 
 - name: Change control planes, one at a time
   hosts: control_planes:!given_up
   gather_facts: false
+  vars_files: [vars/no_facts.yml]
   become: true
   serial: 1
   max_fail_percentage: 0
@@ -105,6 +109,7 @@
 - name: Change workers, then verify all nodes
   hosts: control_planes{{ ':workers' if rescue_kit_rotate | default('ca') == 'ca' }}:!given_up
   gather_facts: false
+  vars_files: [vars/no_facts.yml]
   become: true
   timeout: "{{ rescue_kit_timeout | default(900) }}"
   module_defaults: *module_defaults
@@ -133,7 +138,7 @@
       ansible.builtin.raw: rm -rf {{ rescue_kit_new | quote }}
       delegate_to: "{{ rescue_kit_first }}"
       run_once: true
-      when: rescue_kit_phase == 'drop' and not ansible_check_mode
+      when: rescue_kit_phase == 'drop' and not ansible_check_mode and ansible_facts | length == 0
       changed_when: false
 
     - name: Verify

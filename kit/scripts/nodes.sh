@@ -19,7 +19,7 @@ shift 2
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# A node could ask for the password of another one, and read the keyboard.
+# A node could ask for the password of another one, and read the keyboard: by stdin, or by a question of its sshd.
 exec </dev/null
 
 # Keeps printable ASCII only. Other bytes could change the terminal, also if they come in two parts.
@@ -31,7 +31,7 @@ on() {
 	shift
 	for word; do line="$line '$(printf %s "$word" | sed "s/'/'\\\\''/g")'"; done
 	{
-		{ ssh -o ServerAliveInterval=10 "root@$host" "$line" 2>&1 >&3 3>&- && echo 0 >"$ended" || echo $? >"$ended"; } | plain >&2
+		{ ssh -o ServerAliveInterval=10 -o KbdInteractiveAuthentication=no "root@$host" "$line" 2>&1 >&3 3>&- && echo 0 >"$ended" || echo $? >"$ended"; } | plain >&2
 	} 3>&1
 	return "$(cat "$ended")"
 }

@@ -43,4 +43,6 @@ class CachedFacts(unittest.TestCase):
             pathlib.Path(home, "remember.yml").write_text(REMEMBER.replace("rescue_kit_binary", "ansible_control_path"))
             play("remember.yml", "--flush-cache")
             self.assertIn("has set the fact control_path", play("rescue_kit.node.plan", "--skip-tags=always"))
-            self.assertIn("without_start_at_task", play("rescue_kit.node.rescue", "--flush-cache", "--start-at-task=Request*"))
+            pathlib.Path(home, "remember.yml").write_text(REMEMBER.replace("rescue_kit_binary: /chosen", "ansible_facts_modules: [setup]"))
+            play("remember.yml")
+            self.assertIn("without_start_at_task", play("rescue_kit.node.rescue", "--start-at-task=Request*"))

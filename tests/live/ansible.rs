@@ -369,8 +369,11 @@ fn a_renewed_ca_reaches_a_dead_worker() {
     let lab = &controller.lab;
     lab.lab("expire", &[]);
     crate::authorities::expire(lab, &["cp1"], "ca");
-    let ca = |node| lab.disk(node).join("etc/kubernetes/pki/ca.crt");
-    fs::copy(ca("cp1"), ca("w1")).unwrap();
+    let ca = |node| lab.shell(node, "cat /etc/kubernetes/pki/ca.crt");
+    lab.shell(
+        "w1",
+        &format!("echo '{}' >/etc/kubernetes/pki/ca.crt", ca("cp1").trim()),
+    );
     lab.lab("power-cycle", &[]);
     controller
         .play(
@@ -378,6 +381,6 @@ fn a_renewed_ca_reaches_a_dead_worker() {
             &["-e", r#"{"rescue_kit_flags": {"ca": "renew"}}"#],
         )
         .exits(0);
-    assert_eq!(fs::read(ca("w1")).unwrap(), fs::read(ca("cp1")).unwrap());
+    assert_eq!(ca("w1"), ca("cp1"));
     assert_ready(lab, "w1");
 }

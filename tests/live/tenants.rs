@@ -69,7 +69,7 @@ const PAUSE: &str = r#"
     }
     renewal=(run --yes --ca renew --skip apiserver-etcd-client)
     exits 5 "${renewal[@]}"
-    eval "$(tr -s ' \n' ' ' <said | grep -o 'kubectl .*paused=true')"
+    eval "$(tr -s ' \n\\' ' ' <said | grep -o 'kubectl .*paused=true')"
     exits 0 "${renewal[@]}"
     exits 3 plan --all --skip apiserver-etcd-client --out plan.json
     secret=tenant-front-proxy-client-certificate

@@ -16,7 +16,10 @@ fn hint(ran: &Ran) -> String {
         .split("hint:")
         .nth(1)
         .unwrap_or_else(|| panic!("{words}"));
-    let words: Vec<&str> = hint.split_whitespace().collect();
+    let words: Vec<&str> = hint
+        .split_whitespace()
+        .filter(|word| *word != "\\")
+        .collect();
     let command = words.join(" ");
     let command = command.split("; ").next().unwrap_or(&command);
     command.rsplit(": ").next().unwrap_or(command).to_owned()

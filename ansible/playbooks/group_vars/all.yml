@@ -25,5 +25,3 @@ rescue_kit_of_former_ca: >-
   {%- set control_plane = hostvars[rescue_kit_first].rescue_kit_state.result.authorities | selectattr('id', 'eq', 'ca') | first -%}
   {%- set own = rescue_kit_state.result.authorities | selectattr('id', 'eq', 'ca') | first -%}
   {{ ([own.signing] + own.other) | rejectattr('pin', 'eq', control_plane.signing.pin) | map(attribute='leaves') | flatten }}
-# With `--start-at-task`, Ansible can gather facts although the plays say not to. This name of no module makes that fail.
-ansible_facts_modules: [run_the_whole_playbook_without_start_at_task]

@@ -24,7 +24,7 @@ macro_rules! files {
     };
 }
 
-const FILES: [(&str, &str); 14] = files![
+const FILES: [(&str, &str); 15] = files![
     "CHANGELOG.md",
     "README.md",
     "meta/runtime.yml",
@@ -36,17 +36,19 @@ const FILES: [(&str, &str); 14] = files![
     "playbooks/tasks/certify.yml",
     "playbooks/tasks/given_up.yml",
     "playbooks/group_vars/all.yml",
+    "playbooks/vars/no_facts.yml",
     "plugins/action/on_node.sh",
     "plugins/action/rescue_kit.py",
     "plugins/modules/rescue_kit.yml",
 ];
 
 /// `ansible-galaxy` wants the directories, too, each after the one above it.
-const DIRECTORIES: [&str; 7] = [
+const DIRECTORIES: [&str; 8] = [
     "meta",
     "playbooks",
     "playbooks/tasks",
     "playbooks/group_vars",
+    "playbooks/vars",
     "plugins",
     "plugins/action",
     "plugins/modules",
