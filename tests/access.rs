@@ -662,7 +662,6 @@ fn refresh_gives_nothing_to_whom_only_a_former_ca_vouches_for() {
         &["begin", "--out", new][..],
         &["trust", "--from", new],
         &["sign", "--from", new],
-        &["drop"],
     ] {
         node.run(&[&["ca", "rotate"], phase, &["--yes"]].concat())
             .exits(0);
@@ -670,6 +669,8 @@ fn refresh_gives_nothing_to_whom_only_a_former_ca_vouches_for() {
     let said = node.json(&["kubeconfig", "refresh", "--for", "jane", "--yes"]);
     assert_eq!(copy_of(&said, JANE)["state"], "refreshed", "{said:#}");
     let admin = String::from_utf8(node.read(ADMIN)).unwrap();
+    assert_left_alone(&node, &admin);
+    node.run(&["ca", "rotate", "drop", "--yes"]).exits(0);
     assert_left_alone(&node, &admin);
 }
 

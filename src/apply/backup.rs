@@ -393,6 +393,12 @@ impl<'a> Collector<'a> {
     /// Adds a file, a link, or a directory with its content.
     fn add_path(&mut self, path: &Path, depth: u8) -> Result<(), BackupError> {
         match self.disk.kind(path)? {
+            Observed::Present(Kind::File)
+                if !self.entries.contains_key(&Place::File(path.to_path_buf()))
+                    && self.leaves_out(path)? =>
+            {
+                Ok(())
+            },
             Observed::Present(Kind::File) => self.add(&Place::File(path.to_path_buf())),
             Observed::Present(Kind::Directory | Kind::Link) if self.leaves_out(path)? => Ok(()),
             Observed::Present(Kind::Directory) => self.add_directory(path, depth),

@@ -9,12 +9,14 @@ use crate::cli::{context, examples};
 use crate::node::profile::nearest;
 
 /// Flags by which the operator agrees to a change, to a plan or backup that somebody could have changed, or to who gets the keys of CAs.
-const CONSENT: [&str; 6] = [
+const CONSENT: [&str; 8] = [
     "allowed-signers",
     "encrypt-to",
     "key-is-lost",
+    "passphrase-file",
     "plain-copy",
     "sha256",
+    "state-dir",
     "yes",
 ];
 

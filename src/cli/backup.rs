@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use crate::apply::backup::Backup;
+use crate::apply::backup::{Backup, Manifest};
 use crate::apply::run_dir;
 use crate::cli::args::{ApprovalArgs, BackupCommand, CopyArgs, Keeping};
 use crate::cli::config;
@@ -20,12 +20,12 @@ use crate::host::encryption::is_encrypted;
 use crate::observe::Depth;
 use crate::ops::copies;
 use crate::ops::failure::RescueError;
-use crate::ops::origin::Approval;
+use crate::ops::origin::{Approval, Kind};
 use crate::ops::rescue;
 use crate::ops::restore;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
-use crate::pki::name::printable;
+use crate::pki::name::{printable, quoted};
 
 pub(super) fn backup(context: &Context, command: &BackupCommand) -> Result<Exit, Failure> {
     match command {
@@ -67,12 +67,7 @@ pub(super) fn backup(context: &Context, command: &BackupCommand) -> Result<Exit,
 fn create(context: &Context, to: Option<&Path>, args: &CopyArgs) -> Result<Exit, Failure> {
     preview::refuse(context, "`backup create` writes a new file")?;
     let target = context.target()?;
-    if args.passphrase_file.is_some() && args.encrypt_to.is_none() {
-        return Err(Failure::usage(
-            "--passphrase-file alone encrypts nothing",
-            "--encrypt-to passphrase",
-        ));
-    }
+    secret::refuse_unused_passphrase(args)?;
     let readers = secret::readers(context, args)?;
     let to = secret::elsewhere(to, readers.as_ref())?;
     let _lock = target.lock()?;
@@ -92,10 +87,14 @@ fn create(context: &Context, to: Option<&Path>, args: &CopyArgs) -> Result<Exit,
     } else {
         stdout(&format!("{files} files, {} bytes\n", kept.size));
         for kept in std::iter::once(&kept).chain(&etcd) {
-            stdout(&format!("{}  {}\n", kept.sha256, kept.path));
+            stdout(&format!(
+                "{}  {}\n",
+                kept.sha256,
+                quoted(&printable(&kept.path))
+            ));
         }
         for (path, why) in &backup.manifest.left_out {
-            stdout(&format!("left out: {path}: {why}\n"));
+            stdout(&format!("left out: {}: {why}\n", printable(path)));
         }
     }
     Ok(Exit::Done)
@@ -110,7 +109,11 @@ fn list(context: &Context) -> Result<Exit, Failure> {
         stdout("no backups\n");
     } else {
         for kept in backups {
-            stdout(&format!("{}  {}\n", kept.sha256, kept.path));
+            stdout(&format!(
+                "{}  {}\n",
+                kept.sha256,
+                quoted(&printable(&kept.path))
+            ));
         }
     }
     Ok(Exit::Done)
@@ -171,6 +174,17 @@ fn restore(
     let (backup, bytes) = if let Form::Archive(identity) = form {
         refuse_directory(archive)?;
         let bytes = restore::read_backup(&path)?;
+        // Before the decryption, whose cost the file chooses.
+        if approval
+            .sha256
+            .is_some_and(|typed| typed != Digest::of(&bytes))
+        {
+            return Err(RescueError::Unknown {
+                kind: Kind::Backup,
+                path,
+            }
+            .into());
+        }
         let passphrase_file = keeping.copies.passphrase_file.as_deref();
         let plain = secret::decrypted(context, archive, bytes.clone(), identity, passphrase_file)?;
         (
@@ -178,12 +192,7 @@ fn restore(
             Some(bytes),
         )
     } else {
-        config::refuse_foreign_place(archive)?;
-        // The operator cannot check keys by reading them, so a copy of this copy would be no safer.
-        config::refuse_changeable(archive).map_err(|failure| {
-            let hint = "restore a backup that this node made: rescue-kit backup list";
-            Failure::new(failure.ending.exit, failure.text, hint)
-        })?;
+        refuse_unsafe_copy(archive)?;
         (restore::read_copy(&target, Path::new(&path))?, None)
     };
     let _lock = target.lock()?;
@@ -192,7 +201,7 @@ fn restore(
     restore::refuse_other(&inventory, &backup, &path, approval.sha256)?;
     if let Some(bytes) = &bytes {
         let approval = config::approval(approval, archive)?;
-        refuse_to_decrypt_for_copy(&target, archive, bytes, &approval)?;
+        refuse_to_decrypt_for_copy(&target, (archive, bytes), &backup, &approval)?;
         let file = (Path::new(&path), bytes.as_slice());
         context.approved_by(restore::approver(
             &target, &inventory, &backup, file, &approval,
@@ -224,21 +233,42 @@ fn restore(
     })
 }
 
+/// Refuses a plain copy that others can change. A link beside a tenant's files could lead to the keys of this machine.
+fn refuse_unsafe_copy(directory: &Path) -> Result<(), Failure> {
+    config::refuse_foreign_place(directory)?;
+    // The operator cannot check keys by reading them, so a copy of this copy would be no safer.
+    let hint = "restore a backup that this node made: rescue-kit backup list";
+    config::refuse_changeable(directory)
+        .map_err(|failure| Failure::new(failure.ending.exit, failure.text, hint))?;
+    let plain: std::path::PathBuf = directory.components().collect();
+    match plain.ancestors().find(|part| part.is_symlink()) {
+        Some(link) => Err(Failure::new(
+            Exit::Refused,
+            format!("{} is a link", link.display()),
+            hint,
+        )),
+        None => Ok(()),
+    }
+}
+
 /// A copied tree can claim that it made the encrypted backup of another node, and would get the keys in it.
 fn refuse_to_decrypt_for_copy(
     target: &Target,
-    archive: &Path,
-    bytes: &[u8],
+    (archive, bytes): (&Path, &[u8]),
+    backup: &Backup,
     approval: &Approval,
 ) -> Result<(), Failure> {
-    if target.state.is_live() || !is_encrypted(bytes) || approval.typed.is_some() {
+    let Manifest { node, profile, .. } = &backup.manifest;
+    let is_meant = approval.typed.is_some() && *profile == target.profile.name;
+    if target.state.is_live() || !is_encrypted(bytes) || is_meant {
         return Ok(());
     }
+    let node = node.name.as_ref().map_or("a node", |name| &name.value);
     let text = format!(
-        "{} is encrypted, and only the copied files say that it is their backup",
+        "{} has the keys of {node} ({profile}), and only the copied files say that they are that node's",
         archive.display()
     );
-    let hint = "type the digest that was printed when this node's backup was made: --sha256 DIGEST";
+    let hint = "if you know that they are, type its layout and the digest of its backup: --profile LAYOUT --sha256 DIGEST";
     Err(Failure::new(Exit::Refused, text, hint))
 }
 

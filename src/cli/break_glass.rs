@@ -15,6 +15,8 @@ use crate::cli::granted::{absolute, new_kubeconfig, refuse_taken, with_options, 
 use crate::cli::terminal::{document, stderr, stdout};
 use crate::diagnose::remedy::Remedy;
 use crate::host::clock;
+use crate::host::fs::rights::NOBODY;
+use crate::host::fs::{Disk, Rights, StoreError};
 use crate::node::temporary_access::{self, Grant, NAMESPACE, Terms};
 use crate::ops::access::break_glass;
 use crate::ops::access::break_glass::{AccessMethod, AccessRequest, Given};
@@ -60,9 +62,21 @@ fn kubeconfig(args: &BreakGlassArgs) -> Result<Option<PathBuf>, Failure> {
     Ok(with)
 }
 
+/// `--revoke` deletes the file while `KUBECONFIG` still names it. In `/tmp`, any user could then make one that runs his program.
+fn refuse_shared(out: &Path) -> Result<(), StoreError> {
+    match Disk::open(Path::new("/"))?.rights_in(out.parent().unwrap_or(out))? {
+        Rights::User { uid: NOBODY, .. } => Err(StoreError::Others {
+            path: out.to_path_buf(),
+            uid: NOBODY,
+        }),
+        _ => Ok(()),
+    }
+}
+
 fn give(context: &Context, args: &BreakGlassArgs) -> Result<Exit, Failure> {
     let with = kubeconfig(args)?;
     let out = args.out.as_deref().map(new_kubeconfig).transpose()?;
+    out.as_deref().map_or(Ok(()), refuse_shared)?;
     let wanted = AccessRequest {
         role: &args.role,
         seconds: config::seconds(&args.validity)?,

@@ -1,6 +1,5 @@
 //! `drill`: generates the files of a broken control plane, rescues them, and shows the state before and after.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
@@ -47,7 +46,7 @@ pub(super) fn drill(context: &Context, arguments: &Drill) -> Result<Exit, Failur
         rescue(context, scenario, &made, &work)
     };
     if !arguments.keep {
-        fs::remove_dir_all(&root).map_err(|error| Failure::unreadable(&root, &error))?;
+        directory.dir.remove_tree("node")?;
         // Keep the directory if it has an audit tarball.
         if !work.join(AUDIT).exists() {
             directory.unmake()?;

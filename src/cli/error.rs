@@ -291,6 +291,10 @@ impl EndsProgram for CsrError {
 impl EndsProgram for RescueError {
     fn ending(&self) -> Ending {
         match self {
+            Self::Copy {
+                source: CopyError::Readable,
+                ..
+            } => Ending::refused("mount it again with -o umask=077, or: --encrypt-to passphrase"),
             Self::Store(error) => error.ending(),
             Self::Run(error) => error.ending(),
             Self::Refused(refusals) => Ending::for_reasons(refusals),
@@ -344,10 +348,9 @@ impl EndsProgram for RescueError {
                 kind.command(),
                 quoted(path)
             )),
-            Self::Unsigned { kind, path } => Ending::refused(format!(
-                "whoever approves it compares the digest of his own copy with the one that the node printed, then: ssh-keygen -Y sign -n {} -f KEY {}",
+            Self::Unsigned { kind, .. } => Ending::refused(format!(
+                "whoever approves it compares the digest of his own copy with the one that the node printed, then: ssh-keygen -Y sign -n {} -f KEY COPY",
                 kind.namespace(),
-                quoted(path)
             )),
             Self::Overtaken { .. } => Ending::unchanged(
                 Exit::RolledBack,

@@ -186,6 +186,9 @@ pub(super) fn with_options(
 ) -> Result<Result<Done, RescueError>, Failure> {
     let sign_key = audit_key(context, keeping.sign_key.as_deref())?;
     let readers = secret::readers(context, &keeping.copies)?;
+    if keeping.backup_to.is_some() {
+        secret::refuse_unused_passphrase(&keeping.copies)?;
+    }
     let backup_to = secret::elsewhere(keeping.backup_to.as_deref(), readers.as_ref())?;
     context.catch_signals()?;
     let progress = Progress::new(context.progress(), steps);

@@ -175,6 +175,16 @@ pub(super) fn readers(context: &Context, args: &CopyArgs) -> Result<Option<Reade
     Ok(Some(readers))
 }
 
+pub(super) fn refuse_unused_passphrase(args: &CopyArgs) -> Result<(), Failure> {
+    if args.passphrase_file.is_some() && args.encrypt_to.is_none() {
+        return Err(Failure::usage(
+            "--passphrase-file alone encrypts nothing",
+            "--encrypt-to passphrase",
+        ));
+    }
+    Ok(())
+}
+
 /// The place for copies, with those who can decrypt them.
 pub(super) fn elsewhere<'a>(
     directory: Option<&'a Path>,

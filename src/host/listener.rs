@@ -66,7 +66,10 @@ pub fn has_free_ports() -> bool {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let bound = socket(AddressFamily::INET, SocketType::STREAM, None)
         .and_then(|socket| bind(&socket, &any));
+    // Ports that are held at another address can still be bound, but not used for a connection. Nothing listens on port 0.
+    let connected = std::net::TcpStream::connect_timeout(&any, Duration::from_millis(100));
     bound != Err(Errno::ADDRINUSE)
+        && !connected.is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable)
 }
 
 /// Who listens on this port; `None` if nobody does.

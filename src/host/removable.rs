@@ -1,7 +1,9 @@
 //! Finds mounted USB sticks and other removable disks, to which the operator can copy files, and shares of other machines.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -159,9 +161,18 @@ fn entry_of(device: &str) -> Option<PathBuf> {
 
 /// Whether a disk is the one from which this machine booted: some boot from an SD card.
 fn is_of_system(entry: &Path) -> bool {
-    let root = rustix::fs::stat("/").ok();
-    let root =
-        root.and_then(|root| entry_of(&format!("{}:{}", major(root.st_dev), minor(root.st_dev))));
+    let own = rustix::fs::stat("/").ok();
+    let own =
+        own.and_then(|root| entry_of(&format!("{}:{}", major(root.st_dev), minor(root.st_dev))));
+    // The number of a btrfs is that of no disk.
+    let root = own.or_else(|| {
+        entry_of(
+            &mounted(&mount_table())
+                .filter(|mount| mount.at == Path::new("/"))
+                .last()?
+                .device,
+        )
+    });
     let disk = |entry: &Path| {
         let is_partition = entry.join("partition").exists();
         let disk = if is_partition { entry.parent()? } else { entry };
@@ -180,7 +191,11 @@ fn is_on_image(entry: &Path) -> bool {
 
 /// The disks on which an encrypted or logical volume is.
 fn below(entry: &Path) -> Vec<PathBuf> {
-    let disks = fs::read_dir(entry.join("slaves")).into_iter().flatten();
+    // Those of a partition are listed one directory above.
+    let disks = fs::read_dir(entry.join("slaves"))
+        .or_else(|_| fs::read_dir(entry.join("../slaves")))
+        .into_iter()
+        .flatten();
     let disks = disks.filter_map(|disk| fs::canonicalize(disk.ok()?.path()).ok());
     disks.collect()
 }
@@ -209,13 +224,14 @@ fn is_removable_entry(entry: &Path) -> bool {
 /// Whether a disk is a file of another user than root. `udisks` mounts such images for everybody who sits at the machine.
 fn is_image_of_user(entry: &Path) -> bool {
     let image = [entry.join("loop"), entry.join("../loop")];
-    let image = image.map(|directory| fs::read_to_string(directory.join("backing_file")).ok());
+    let image = image.map(|directory| fs::read(directory.join("backing_file")).ok());
     let Some(image) = image.into_iter().flatten().next() else {
         return false;
     };
     // In a container, the file cannot be found: then it belongs to the host.
-    let path = image.trim_end_matches('\n');
-    path.ends_with(" (deleted)") || fs::metadata(path).is_ok_and(|meta| meta.uid() != 0)
+    let path = image.strip_suffix(b"\n").unwrap_or(&image);
+    path.ends_with(b" (deleted)")
+        || fs::metadata(OsStr::from_bytes(path)).is_ok_and(|meta| meta.uid() != 0)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -62,6 +63,8 @@ pub enum CopyError {
     Write(#[from] io::Error),
     #[error("what was written differs from what is read back")]
     Differs,
+    #[error("other users of this machine could read its keys on that file system")]
+    Readable,
     #[error("it has no data of etcd")]
     NoEtcd,
     #[error("{free} MiB are free, and the copy of etcd's data needs {needed} MiB")]
@@ -240,6 +243,9 @@ fn write_proved(
 ) -> Result<(u64, Digest), CopyError> {
     let mut written = None;
     directory.write_with(name, |file| {
+        if readers.is_none() {
+            refuse_readable(file)?;
+        }
         let mut stored = DigestWriter::new(file);
         let plain = match readers {
             None => content(&mut stored).map(|()| None)?,
@@ -264,6 +270,14 @@ fn write_proved(
         return Err(proved.err().unwrap_or(CopyError::Differs));
     }
     Ok((length, stored))
+}
+
+/// FAT ignores the mode of a new file, and is mostly mounted so that every user can read it.
+fn refuse_readable(file: &File) -> Result<(), CopyError> {
+    match file.metadata()?.mode() & 0o044 {
+        0 => Ok(()),
+        _ => Err(CopyError::Readable),
+    }
 }
 
 /// Compares a file with what was written, and an encrypted one by decrypting it.

@@ -13,7 +13,7 @@ use crate::diagnose::remedy::Remedy;
 use crate::host::clock::{self};
 use crate::host::fs::StoreError;
 use crate::node::inventory::{ClockFacts, Inventory};
-use crate::node::live_state::{Check, Outcome};
+use crate::node::live_state::{Check, CheckKind, Outcome};
 use crate::node::location::Place;
 use crate::node::profile::Role;
 use crate::node::temporary_access::Kind;
@@ -119,7 +119,7 @@ fn resume_record(goal: Direction, options: &RunOptions) -> Body {
     }
 }
 
-/// Adds how the copies of the CAs in API objects are, if the API server answers: who has no copy of a new CA refuses what it signs.
+/// Adds how the copies of the CAs in API objects are, if the API server runs: who has no copy of a new CA refuses what it signs.
 /// Waits for those that a controller is updating.
 fn add_copies(target: &Target, inventory: &mut Inventory) {
     let access = Access {
@@ -130,7 +130,22 @@ fn add_copies(target: &Target, inventory: &mut Inventory) {
     let Ok(kube) = access.kube(REQUEST) else {
         return;
     };
-    if kube.who_am_i().is_err() {
+    // Before Kubernetes 1.28, the API does not have this question.
+    if let Some(error) = kube
+        .who_am_i()
+        .err()
+        .filter(|error| error.code() != Some(404))
+    {
+        let server = target.profile.with_role(Role::ApiServer);
+        if let Some((live, server)) = inventory.live.as_mut().zip(server)
+            && live
+                .consumer(&server.id)
+                .is_some_and(|server| server.identity.present().is_some())
+        {
+            let why = format!("cannot be read: {error}");
+            live.health
+                .push(Check::unchecked(CheckKind::Copy, "CAs in the API", why));
+        }
         return;
     }
     let found = clock::retry(Instant::now() + COPIED, COPIED / 10, || {

@@ -334,23 +334,24 @@ pub fn undone_rotation(
         let run = runs::open_run(target, name).ok()?;
         let is_later =
             run.plan.at >= backup.manifest.at && journal::end(run.records()) == Some(RunEnd::Done);
-        rotated_by(&run.plan, inventory).filter(|_| is_later)
+        rotated_by(&run.plan).filter(|_| is_later)
     });
     Ok(former_key(inventory, backup)
         .or_else(|| other_signer(inventory, backup))
-        .or(rotated)
-        .map(str::to_owned))
+        .map(str::to_owned)
+        .or(rotated))
 }
 
-/// The id of a CA or key pair whose files a plan replaces, otherwise than by a renewal with the same key.
-fn rotated_by<'a>(plan: &Plan, inventory: &'a Inventory) -> Option<&'a str> {
-    let cas = inventory.authorities.iter().map(|ca| ca.id.as_str());
-    let mut ids = cas.chain(inventory.key_pairs.iter().map(|pair| pair.id.as_str()));
-    let Phases { stage, commit, .. } = &plan.phases;
-    ids.find(|id| {
-        commit.iter().any(|step| step.credential == *id)
-            && stage.iter().all(|step| step.credential != *id)
-    })
+/// The id of what got a new key or other trusted keys by a plan. The node itself may have lost all files with that id.
+fn rotated_by(plan: &Plan) -> Option<String> {
+    let rotates =
+        |(_, source): &(Slot, Source)| matches!(source, Source::Carried(_) | Source::Text(_));
+    let step = plan
+        .phases
+        .commit
+        .iter()
+        .find(|step| step.parts.iter().any(rotates))?;
+    Some(step.credential.clone())
 }
 
 /// The id of a CA or key pair that has a key in the backup which the node does not trust, or lacks the one that signs.

@@ -169,8 +169,8 @@ impl Target {
         if self.disk.is_in_cluster() {
             return self.state.run_dir(&self.look.state_dir, true)?.lock();
         }
-        self.disk.refuse_root_of_user()?;
         let anchor = &self.profile.anchor;
+        self.disk.refuse_root_of_user()?;
         match anchor.parent() {
             // A restore creates it again.
             Some(above) if self.disk.real_path(anchor)?.is_none() => self.disk.lock(above),
@@ -197,7 +197,7 @@ impl Target {
 /// from those of other trees and of this machine.
 fn runs_of_copy(disk: &Disk, state_dir: &Path) -> PathBuf {
     let root = disk.root();
-    if disk.is_live() || state_dir.is_relative() || state_dir.starts_with(root) {
+    if disk.is_live() || state_dir.is_relative() {
         return PathBuf::new();
     }
     let real = root.canonicalize().unwrap_or_else(|_| root.to_path_buf());

@@ -86,6 +86,9 @@ fn allowed_signer<'a>(line: &'a str, namespace: &str) -> Result<Option<AllowedSi
     // As OpenSSH does. With other blanks, it would show the fingerprint of another key than the one that is found here.
     let mut fields = line.split([' ', '\t']).filter(|field| !field.is_empty());
     let who = fields.next().unwrap_or_default();
+    if who.matches('"').count() % 2 == 1 || who.contains('\\') {
+        return Err("has a name with a blank or a backslash".to_owned());
+    }
     let mut field = fields.next().unwrap_or_default();
     let is_type = |field: &str| {
         ["ssh-", "ecdsa-", "sk-"]
@@ -106,7 +109,9 @@ fn allowed_signer<'a>(line: &'a str, namespace: &str) -> Result<Option<AllowedSi
     }
     let key = fields.next().and_then(|key| STANDARD.decode(key).ok());
     match key {
-        Some(key) if is_type(field) => Ok(is_for_us.then_some(AllowedSigner { who, key })),
+        Some(key) if take(&mut key.as_slice()) == Some(field.as_bytes()) => {
+            Ok(is_for_us.then_some(AllowedSigner { who, key }))
+        },
         _ => Err("has no public key".to_owned()),
     }
 }
@@ -225,8 +230,13 @@ mod tests {
         let (signature, evil) = signed(&["ed25519"], "rescue-kit");
         let (_, known) = signed(&["ed25519"], "rescue-kit");
         let evil = evil.split(' ').nth(1).unwrap();
-        for blank in ['\u{b}', '\u{c}', '\u{a0}', '\u{2028}'] {
-            let list = format!("may ssh-ed25519{blank}{evil} {known}");
+        let blanks = ['\u{b}', '\u{c}', '\u{a0}', '\u{2028}']
+            .map(|blank| format!("may ssh-ed25519{blank}{evil} {known}"));
+        let others = [
+            format!("\"may ssh-ed25519 {evil} x\" {known}"),
+            format!("may ssh-rsa {evil}"),
+        ];
+        for list in blanks.into_iter().chain(others) {
             let error = approver("rescue-kit", &list, MESSAGE, &signature).unwrap_err();
             assert!(matches!(error, ApprovalError::List { .. }), "{error:?}");
         }

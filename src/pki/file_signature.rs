@@ -240,7 +240,12 @@ fn read_public(public_pem: &[u8]) -> Result<[u8; 32], SignError> {
         return Err(SignError::Several);
     }
     if let Some(public) = read_ssh_public(public_pem) {
-        return Ok(public);
+        let has_block = public_pem.windows(10).any(|part| part == b"-----BEGIN");
+        return if has_block {
+            Err(SignError::Several)
+        } else {
+            Ok(public)
+        };
     }
     let blocks = pem::blocks(public_pem)?;
     let block = blocks

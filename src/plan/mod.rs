@@ -750,6 +750,17 @@ impl Draft {
                 Observed::Present(old) if is_new_ca_key && !may_sign(old.meta.uid, inventory) => {
                     MetaPlan::Create { mode: 0o600, owner }
                 },
+                // The former key may be replaced just because everybody could read it.
+                Observed::Present(old)
+                    if is_new_ca_key
+                        && old.meta.mode & 0o004 != 0
+                        && inventory.scope != Scope::Secrets =>
+                {
+                    MetaPlan::Create {
+                        mode: 0o600,
+                        owner: Some((old.meta.uid, old.meta.gid)),
+                    }
+                },
                 Observed::Present(version) if !version.is_blank() => MetaPlan::Keep,
                 _ => MetaPlan::Create { mode, owner },
             };

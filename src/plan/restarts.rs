@@ -487,14 +487,7 @@ pub(super) fn silent_peer<'a>(restarts: &Restarts, live: &'a Live) -> Option<&'a
         .converge
         .iter()
         .any(|step| matches!(step.act, ProcessAction::Restart | ProcessAction::Stop));
-    let mut health = live.health.iter();
-    let works = health
-        .any(|check| check.kind == CheckKind::Health && check.subject == "etcd" && check.passed());
-    if !(stops && works) {
-        return None;
-    }
-    let mut voters = live.silent_peers().filter(|member| !member.is_learner);
-    voters.find(|member| matches!(member.state, Outcome::Fail(_)))
+    live.missed_voter().filter(|_| stops)
 }
 
 /// The obstacles that prevent this plan. If it neither stops nor starts a process, only disk and etcd obstacles count.

@@ -169,6 +169,9 @@ fn root_changes_nothing_in_the_tree_of_a_user() {
         crate::means::refused(&node, &words, 5, "user 1000 can change");
     }
     node.run(&["inspect"]).exits(3);
+    lchown(&node.root, Some(0), Some(0)).unwrap();
+    lchown(node.path("/etc"), Some(1000), Some(1000)).unwrap();
+    crate::means::refused(&node, &["run", "--yes"], 5, "user 1000 can change");
 }
 
 #[test]
@@ -190,6 +193,7 @@ fn units_requests_and_kubeconfigs_of_management_clusters_are_not_shared_with_use
     fs::set_permissions(&shared, fs::Permissions::from_mode(0o1777)).unwrap();
     for line in [
         "handover --out DIR",
+        "kubeconfig break-glass --out DIR/config --yes",
         "csr sign DIR --node cp1 --profile kubeadm --ca-cert PKI/ca.crt --ca-key PKI/ca.key",
         "inspect --kubeconfig DIR/cp1/config --tenant a",
     ] {

@@ -159,3 +159,50 @@ fn neither_a_renewal_nor_a_backup_of_a_wrong_clock_turns_a_rotation_around() {
         refused 'would undo the rotation' backup restore stick/backup-* --yes"#;
     with_stick("ext4", script);
 }
+
+#[test]
+fn a_rotation_drops_no_new_key_and_takes_no_ca_that_was_added_later() {
+    let script = r"for what in ca sa; do rk $what rotate begin --out new --yes; done
+        export RESCUE_KIT_NOW=$(date -u -d tomorrow +%FT%TZ); rk ca renew ca etcd-ca front-proxy-ca --yes
+        for what in ca sa; do
+            rk $what rotate trust --from new --yes
+            refused 'would drop the new one' $what rotate drop --yes
+        done
+        cat new/etcd-ca.crt >>new/ca.crt
+        for phase in trust sign; do refused 'did not sign the certificate before it' ca rotate $phase --from new --yes; done";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_spelling_of_a_path_hides_a_stick_or_a_link_out_of_a_tree() {
+    let script = r#"refused 'is on a removable disk' --root /. --profile kubeadm --state-dir "${stick#/}/state" runs list
+        refused 'cannot read' --state-dir "$PWD/none/../stick/state" backup create
+        refused 'is not a regular file' --profile /sys/class/net/lo/address plan
+        mkdir stick/d; ln -s "$stick/d/../../root/etc/kubernetes/pki/ca.crt" over
+        refused 'on a removable disk' ca bundle over
+        cp -a root other; ln -s "$PWD/other" root/link
+        refused 'is a link' backup restore --plain-copy root/link/ --yes
+        refused 'link' --state-dir "$PWD/root/link" backup create; [ ! -e other/backups ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_rotated_key_is_closed_and_stays_replaced_if_the_node_loses_its_files() {
+    let script = r#"chmod 644 "$pki/sa.key"; rk backup create --to stick; rk sa rotate begin --out new --yes
+        for phase in trust sign drop; do rk sa rotate $phase --from new --yes; done
+        [ "$(stat -c %a "$pki/sa.key")" = 600 ]; rm -r root/etc/kubernetes
+        refused 'would undo the rotation' --profile kubeadm-worker backup restore stick/backup-* --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_plain_copy_is_written_where_every_user_can_read_it() {
+    let script = r#"mkdir fat; truncate --size 16M fat.img; chown 1000 fat.img; mkfs.exfat fat.img; disk=$(losetup --find --show fat.img)
+        trap 'umount fat; losetup --detach "$disk"' EXIT
+        mount.exfat-fuse -o umask=022,uid=1000 "$disk" fat
+        refused 'with -o umask=077' run --all --yes --backup-to fat; [ -z "$(ls -A fat)" ]
+        rk ca export --out fat/public
+        umount fat; mount.exfat-fuse -o umask=077 "$disk" fat
+        rk run --all --yes --backup-to fat"#;
+    with_stick("ext4", script);
+}

@@ -186,10 +186,13 @@ impl<'a> ProcessController<'a> {
             return Ok(self.approve());
         }
         if let ProcessAction::Publish { former, coming } = &step.act {
-            return self.publish(match way {
-                Direction::Forward => former,
-                Direction::Back => coming,
-            });
+            return self.publish(
+                match way {
+                    Direction::Forward => former,
+                    Direction::Back => coming,
+                },
+                way,
+            );
         }
         if let ProcessAction::Nodes(proof) = &step.act {
             return self.nodes(proof);
@@ -201,6 +204,12 @@ impl<'a> ProcessController<'a> {
                 self.put_back(consumer)
             },
             (ProcessAction::Stop, Direction::Forward) => self.stop(consumer),
+            // etcd reads the old files as it read the new ones.
+            (ProcessAction::Prove(proof), Direction::Back)
+                if proof.reload.is_some() && self.holds_quorum(consumer) =>
+            {
+                Ok(Converged::default())
+            },
             // It starts when the hold ends.
             (
                 ProcessAction::Restart | ProcessAction::Stop | ProcessAction::Prove(_),

@@ -38,7 +38,7 @@ impl ProcessController<'_> {
                 every: TICK,
             };
             let reloaded = self.wait(&wait, || self.serves_files(consumer));
-            if reloaded.is_err() {
+            if reloaded.is_err() && !self.holds_quorum(consumer) {
                 proof.was = self.name_of(consumer);
                 done.before.clone_from(&proof.was);
                 self.restart(consumer)?;
@@ -64,6 +64,16 @@ impl ProcessController<'_> {
         done.local = self.local.get();
         done.took_ms = millis(watch);
         Ok(done)
+    }
+
+    /// Whether this is a working member of etcd while another one is down. The plan would have refused to restart it.
+    pub(super) fn holds_quorum(&self, consumer: &Consumer) -> bool {
+        consumer.role == Some(Role::Etcd)
+            && self
+                .inventory
+                .live
+                .as_ref()
+                .is_some_and(|live| live.missed_voter().is_some())
     }
 
     fn gates(&self, consumer: &Consumer, proof: &Proof) -> Vec<Gate> {

@@ -6,10 +6,12 @@ use crate::apply::journal::Converged;
 use crate::apply::restart::control::millis;
 use crate::apply::restart::wait::{Stopped, Wait};
 use crate::apply::restart::{ConvergeError, GateError, ProcessController};
+use crate::host::kube::KubeError;
 use crate::observe::clients::with_causes;
 use crate::observe::live::copies::{self, Copy, Writer};
 use crate::pki::anchor::Copied;
 use crate::pki::digest::Digest;
+use crate::plan::step::Direction;
 
 /// The timeout of one request.
 const REQUEST: Duration = Duration::from_secs(5);
@@ -21,7 +23,11 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 impl ProcessController<'_> {
     /// Updates the copies that no other component updates, and waits for the others. Only reports copies that remain outdated,
     /// because clients that verify with the CA files are not affected.
-    pub(super) fn publish(&self, former: &[Digest]) -> Result<Converged, ConvergeError> {
+    pub(super) fn publish(
+        &self,
+        former: &[Digest],
+        way: Direction,
+    ) -> Result<Converged, ConvergeError> {
         let watch = Instant::now();
         let mut done = Converged::default();
         if self.local.get() {
@@ -54,6 +60,16 @@ impl ProcessController<'_> {
                     copy.subject, copy.by
                 )
             })),
+            // No later run would know the former CA, which aggregated servers would go on trusting.
+            Err(GateError::Kube(KubeError::Https(error)))
+                if way == Direction::Forward && !former.is_empty() =>
+            {
+                return Err(ConvergeError::Control {
+                    what: "take the former CA out of",
+                    who: "the API".to_owned(),
+                    why: with_causes(&error),
+                });
+            },
             Err(error) => done.seen.push(format!(
                 "the copies in the API could not be updated: {}",
                 with_causes(&error)

@@ -37,7 +37,11 @@ pub const ENV: &str = "RESCUE_KIT_";
 pub fn choice(global: &Global) -> Result<Choice, Failure> {
     let system = clock::system_now();
     let stated = stated(global)?;
-    let live = global.root.as_os_str() == "/";
+    let root = std::path::absolute(&global.root).unwrap_or_else(|_| global.root.clone());
+    let live = root == Path::new("/");
+    // The links of a copied tree must not lead to the state of this machine.
+    let inside = global.state_dir.strip_prefix(&root).ok().filter(|_| !live);
+    let state_dir = inside.unwrap_or(&global.state_dir);
     if let Some(stated) = stated
         && live
         && stated.since(system).abs() > 300
@@ -53,8 +57,8 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
         refuse_disguised(&global.root)?;
     }
     // Another relative path is below the root, which may well be a removable disk.
-    if live || global.state_dir.is_absolute() {
-        refuse_foreign_place(&Path::new("/").join(&global.state_dir))?;
+    if live || state_dir.is_absolute() {
+        refuse_foreign_place(&Path::new("/").join(state_dir))?;
     }
     Ok(Choice {
         root: global.root.clone(),
@@ -62,7 +66,7 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
         profile: global.profile.as_deref().map(profile_choice).transpose()?,
         system,
         stated,
-        state_dir: global.state_dir.clone(),
+        state_dir: state_dir.to_path_buf(),
     })
 }
 
@@ -317,6 +321,9 @@ pub fn binary_digest() -> Option<Digest> {
     Digest::read(&mut file).ok()
 }
 
+/// `SYSFS_MAGIC` of `linux/magic.h`. Its files belong to root, and show the labels of sticks.
+const SYSFS: i64 = 0x6265_6572;
+
 const NOT_REGULAR: &str = "is not a regular file";
 
 /// Reads a file that the operator named, of at most `limit` bytes. Refuses FIFOs, which could block.
@@ -331,7 +338,8 @@ pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
     let file = open_confined(path)?;
     let metadata = file.metadata().map_err(unreadable)?;
     // Another user's link can lead to what the kernel says about his process, and he can let the reader wait for ever.
-    let is_of_kernel = rustix::fs::fstatfs(&file).is_ok_and(|found| found.f_type == rights::PROC);
+    let is_of_kernel =
+        rustix::fs::fstatfs(&file).is_ok_and(|found| [rights::PROC, SYSFS].contains(&found.f_type));
     let has_become_link = on.is_some() && Medium::of(file.as_fd()) != on;
     if is_of_kernel || has_become_link || !metadata.is_file() {
         return Err(unusable(path, NOT_REGULAR));

@@ -8,7 +8,8 @@ use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
 use crate::node::profile::Profile;
 use crate::observe::public_keys;
-use crate::pki::crypto::Signer;
+use crate::pki::cert::Cert;
+use crate::pki::crypto::{self, Signer};
 use crate::pki::digest::Digest;
 use crate::pki::key::PrivateKey;
 use crate::plan::Given;
@@ -28,6 +29,7 @@ pub fn successors(
     }
     given.retain(|id, _| ids.is_empty() || ids.contains(id));
     let each = given.into_iter().map(|(id, Given { chain, .. })| {
+        refuse_strangers(&dir.join(format!("{id}.crt")), &chain)?;
         let key = matching_key(
             dir,
             &id,
@@ -36,6 +38,26 @@ pub fn successors(
         Ok((id, Successor { chain, key }))
     });
     each.collect()
+}
+
+/// The node trusts every certificate in the file, and openssl shows only the first.
+fn refuse_strangers(path: &Path, chain: &[Cert]) -> Result<(), Failure> {
+    let Some(pair) = chain
+        .windows(2)
+        .find(|pair| crypto::verify(&pair[0], &pair[1]).is_err())
+    else {
+        return Ok(());
+    };
+    let text = format!(
+        "{} also has {}, which did not sign the certificate before it",
+        path.display(),
+        pair[1].subject
+    );
+    Err(Failure::new(
+        Exit::Refused,
+        text,
+        "copy it again: the new CA, then its issuers in their order, and nothing else",
+    ))
 }
 
 /// Reads the new key pairs: `ID.pub`, and `ID.key` if the directory has it.

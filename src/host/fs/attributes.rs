@@ -84,6 +84,8 @@ pub(super) fn acl_writer(file: BorrowedFd<'_>) -> Option<Writer> {
         value(|buffer| rustix::fs::getxattr(&path, "system.posix_acl_access", buffer)).ok()?;
     let (entries, _) = acl.get(4..)?.as_chunks::<8>();
     entries.iter().find_map(|entry| match *entry {
+        // Root may write anyway, and must not hide who else may.
+        [.., 0, 0, 0, 0] => None,
         [2, 0, may, _, a, b, c, d] if may & 2 != 0 => {
             Some(Writer::User(u32::from_le_bytes([a, b, c, d])))
         },

@@ -201,8 +201,16 @@ pub fn open_confined(path: &Path) -> Result<File, StoreError> {
 fn nearest(path: &Path) -> Result<Option<OwnedFd>, StoreError> {
     let root = rustix::fs::open("/", HANDLE, Mode::empty()).map_err(failed!(Open, path))?;
     let (mut last, mut is_carried, mut is_by_proc) = (None, false, false);
+    let (mut has_link, mut has_passed) = (false, false);
     let found = walk_with(root.as_fd(), &absolute(path)?, |file, stat| {
+        // A link can lead over a stick and back. The directory there may have been a link when the operator checked the file.
+        if has_link {
+            let is_on = Medium::of(file).is_some();
+            is_carried |= has_passed && !is_on;
+            has_passed |= is_on;
+        }
         if file_type(stat) == FileType::Symlink {
+            has_link = true;
             is_carried |= Medium::of(file).is_some();
             is_by_proc |= rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == PROC);
         }
@@ -216,6 +224,14 @@ fn nearest(path: &Path) -> Result<Option<OwnedFd>, StoreError> {
             why: "leads through a link into /proc, and so to another file for each program"
                 .to_owned(),
         }),
+        // Once the missing directory is made, the path could lead to any disk.
+        Err(error)
+            if path
+                .ancestors()
+                .any(|part| part.ends_with("..") && !part.exists()) =>
+        {
+            Err(failed!(Read, path)(error))
+        },
         Ok(_) | Err(Errno::NOENT | Errno::NOTDIR | Errno::ACCESS) => {
             last.transpose().map_err(failed!(Read, path))
         },

@@ -194,7 +194,14 @@ impl Disk {
             return Ok(());
         }
         let stat = rustix::fs::fstat(self.handle()).map_err(failed!(Open, self.root()))?;
-        match Rights::writer(self.handle(), &stat, 0) {
+        let mut rights = Rights::writer(self.handle(), &stat, 0);
+        // `cp -a` keeps the owners inside. On every node, these are root's.
+        for inside in ["/etc", "/var/lib"].map(Path::new) {
+            if rights == Rights::Own {
+                rights = self.rights_at(inside, 0)?;
+            }
+        }
+        match rights {
             Rights::Own => Ok(()),
             Rights::User { uid, .. } => Err(StoreError::RootOfUser {
                 path: self.root().to_path_buf(),

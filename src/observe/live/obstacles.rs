@@ -317,8 +317,7 @@ fn taken(owner: &str, number: u16) -> Option<Obstacle> {
 
 /// A port that a program holds without listening. Nothing in `/proc` says who it is.
 fn held(owner: &str, number: u16) -> Option<Obstacle> {
-    let every = SocketAddr::from((Ipv6Addr::UNSPECIFIED, number));
-    listener::is_held(every).then(|| Obstacle {
+    ports::is_held(Ipv6Addr::UNSPECIFIED.into(), number).then(|| Obstacle {
         kind: ObstacleKind::Port,
         subject: owner.to_owned(),
         text: format!("a program holds port {number} without listening, so {owner} cannot start"),

@@ -156,6 +156,10 @@ fn state(at: SocketAddr, anchors: &[Cert], now: Utc) -> Outcome {
     if !anchors.iter().any(signed) {
         return Outcome::Fail(format!("serves a certificate of another CA at {at}"));
     }
+    // For a malformed certificate, the handshake does not show that the server has the key.
+    if let Some(flaw) = leaf.flaw() {
+        return Outcome::Fail(format!("serves a certificate at {at} that {flaw}"));
+    }
     // etcd checks this, too. A user of that machine could forward the port to another member.
     if !leaf.sans.contains(&San::Ip(at.ip())) {
         return Outcome::Fail(format!("serves a certificate for other addresses at {at}"));

@@ -34,7 +34,7 @@ pub(super) fn look(profile: &Profile, inventory: &Inventory, timeout: Duration) 
 }
 
 /// Whether a component that listens at this address would find its port taken. Go listens on `[::]` for `0.0.0.0`, too.
-fn is_held(host: IpAddr, port: u16) -> bool {
+pub(super) fn is_held(host: IpAddr, port: u16) -> bool {
     let all = [Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()];
     let hosts = if host.is_unspecified() {
         &all[..]

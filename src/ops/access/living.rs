@@ -97,7 +97,7 @@ pub(super) fn client_of_kubeconfig(
     let mut reasons = Vec::new();
     let end = kubeconfigs::patience();
     for (disk, path) in candidates {
-        match try_kubeconfig(access, (disk, &path), with.is_some(), end) {
+        match try_kubeconfig(access, (disk, &path), end) {
             Ok(client) => return Ok(client),
             Err(why) => reasons.push(format!("{}: {why}", path.display())),
         }
@@ -132,15 +132,14 @@ enum LoginError {
     OtherCluster,
 }
 
-/// A client with the credential of a kubeconfig, if that has the rights of [`NEEDED`]. `is_named`: the operator named the file.
+/// A client with the credential of a kubeconfig, if that has the rights of [`NEEDED`].
 fn try_kubeconfig(
     access: &Access,
     (disk, path): (&Disk, &Path),
-    is_named: bool,
     end: Instant,
 ) -> Result<AdminClient, LoginError> {
     let login = kubeconfigs::login(access, disk, path)?;
-    if !is_named && !access.is_for_this_cluster(&login)? {
+    if !access.is_for_this_cluster(&login)? {
         return Err(LoginError::OtherCluster);
     }
     let accepted = acceptance(access, &login, end);

@@ -451,7 +451,7 @@ fn compare(
         return Err(CopyError::OtherCluster);
     }
     // Anybody can write a certificate with the administrator's name.
-    if !is_of_cluster(target, &done.inventory, &old)? {
+    if !is_of_cluster(target, done, &old)? {
         return Err(CopyError::OtherSigner);
     }
     // Write the key only into a file that already has a key. A certificate alone is public.
@@ -482,15 +482,20 @@ fn compare(
 }
 
 /// Whether the CA of the administrators signed the certificate, or an earlier run found it as theirs. Its dates do not matter.
-fn is_of_cluster(target: &Target, inventory: &Inventory, cert: &Cert) -> Result<bool, StoreError> {
+fn is_of_cluster(target: &Target, done: &Refreshed, cert: &Cert) -> Result<bool, StoreError> {
     let admins = target.profile.admin.iter();
     let signers: Vec<&String> = admins
         .filter_map(|id| Some(&target.profile.credential.get(id)?.signer))
         .collect();
-    let authorities = inventory.authorities.iter();
+    let authorities = done.inventory.authorities.iter();
     let chains = authorities.filter(|known| signers.iter().any(|id| known.is(id)));
     let mut known = chains.filter_map(|known| known.chain.present()).flatten();
-    if known.any(|authority| crypto::verify(cert, authority).is_ok()) {
+    // During a rotation, the file has the former CA, too.
+    if known.any(|ca| {
+        [cert, &done.leaf]
+            .iter()
+            .all(|leaf| crypto::verify(leaf, ca).is_ok())
+    }) {
         return Ok(true);
     }
     // The signature of a former CA proves nothing: it may have been replaced because its key leaked.

@@ -269,7 +269,8 @@ impl OnNode<'_> {
     fn new_signing_key<'s>(&self, successor: &'s Successor) -> Result<&'s PathBuf, Finding> {
         let refuse = |text: &str, hint: &str| Err(refusal(self.authority, text, hint));
         let new = &successor.chain[0];
-        if !self.held().contains(new) || !self.kubeconfigs_hold(new) {
+        let held = self.held();
+        if !successor.chain.iter().all(|cert| held.contains(cert)) || !self.kubeconfigs_hold(new) {
             return refuse(
                 "cannot be replaced yet: this node does not trust the new CA",
                 "on every node first: rescue-kit ca rotate trust --from DIR",

@@ -191,6 +191,10 @@ impl Trace {
                 }
             },
             "fchmod" => self.change_at(&call.open(0), Change::Mode(call.octal(1))),
+            "fchown" => {
+                let [uid, gid] = [1, 2].map(|index| call.text(index).parse().unwrap());
+                self.change_at(&call.open(0), Change::Owner(uid, gid));
+            },
             "fchownat" => {
                 let [uid, gid] = [2, 3].map(|index| call.text(index).parse().unwrap());
                 self.change_at(&path(0), Change::Owner(uid, gid));

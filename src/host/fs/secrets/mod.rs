@@ -396,6 +396,13 @@ impl Disk {
         let Some(found) = found else {
             return Ok(Vec::new());
         };
+        // A journal that came with the export can name any file, which the operator then applies.
+        if let Some(other) = found.manifest.other() {
+            return Err(StoreError::Refused {
+                path: changes[0].at.path().to_path_buf(),
+                why: format!("is in one file with {other}"),
+            });
+        }
         let text = found.manifest.with(found.secret, &new);
         let text = text.map_err(|error| StoreError::Refused {
             path: found.path.to_path_buf(),
