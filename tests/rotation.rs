@@ -212,7 +212,7 @@ fn a_phase_is_refused_before_the_previous_one() {
     setup
         .rotate("ca", "drop")
         .exits(5)
-        .says("still signs with the older of its two");
+        .says("still signs with the older of its two CAs");
     fs::remove_file(setup.successor("ca.key")).unwrap();
     setup
         .rotate("ca", "sign")

@@ -339,7 +339,7 @@ impl<'a> Collector<'a> {
         let certs = self.files.values().filter(|text| !text.is_empty());
         let certs = certs.flat_map(|text| Cert::all_from_pem(text).unwrap_or_default());
         let (authorities, leaves): (Vec<Cert>, Vec<Cert>) = certs.partition(|cert| cert.is_ca);
-        let digest = |cert: &Cert| Digest::of(cert.public_bits());
+        let digest = |cert: &Cert| cert.key_digest();
         // A CA certificate of version 1 does not say that it is one.
         let of_layout = inventory.authorities.iter();
         let of_layout = of_layout.filter_map(|authority| authority.chain.present());

@@ -120,7 +120,10 @@ pub(super) fn carried(path: &Path) -> Result<PrivateKey, ApplyError> {
         at: at.clone(),
         why: why.to_owned(),
     };
-    match Disk::open(Path::new("/"))?.read(&at)? {
+    let host = Disk::open(Path::new("/"))?;
+    // Before a `resume`, a reboot may have emptied `/tmp`, and another user may have made the path again.
+    host.refuse_others(path)?;
+    match host.read(&at)? {
         Observed::Present((_, Blob::File(bytes))) => {
             PrivateKey::from_pem(&bytes).map_err(|error| fail(&error.to_string()))
         },

@@ -246,7 +246,7 @@ impl Issued {
             not_before: cert.not_before,
             not_after: cert.not_after,
             key: cert.key.clone(),
-            public: Digest::of(cert.public_bits()),
+            public: cert.key_digest(),
             sha256: cert.sha256(),
             replaces,
         }
@@ -756,6 +756,7 @@ mod tests {
             owners: BTreeMap::new(),
             remaining: Vec::new(),
             downtime_seconds: 0,
+            keys: Vec::new(),
             policy: plan::Policy::default(),
         }
     }

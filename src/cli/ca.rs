@@ -281,19 +281,9 @@ fn run_phase(
     authorities: BTreeMap<String, Option<Successor>>,
     pairs: BTreeMap<String, Option<NewPair>>,
 ) -> Result<Exit, Failure> {
-    if phase == Phase::Drop
-        && args.from.is_none()
-        && let Some(id) =
-            rotate::only_trusted(target, authorities.keys().chain(pairs.keys()).collect())?
-    {
-        let text = format!(
-            "{id} still signs with the older of its two keys, so this would drop the new one"
-        );
-        let kind = if pairs.is_empty() { "ca" } else { "sa" };
-        let hint = format!(
-            "first: rescue-kit {kind} rotate sign --from DIR; if the new key is elsewhere, name it here: --from DIR"
-        );
-        return Err(Failure::new(Exit::Refused, text, hint));
+    if args.key_is_lost && (phase != Phase::Trust || authorities.is_empty()) {
+        let text = "--key-is-lost is only for `ca rotate trust`".to_owned();
+        return Err(Failure::usage(text, "leave it out"));
     }
     let policy = Policy {
         validity: args.validity.as_deref().map(config::validity).transpose()?,

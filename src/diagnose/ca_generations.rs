@@ -1,6 +1,6 @@
 //! Finds out how far a CA rotation has progressed on a node.
 //!
-//! No file records the phase. The certificates in the CA's file, the key beside it and the issuers of the leaves show it: if
+//! The certificates in the CA's file, the key beside it and the issuers of the leaves show it: if
 //! the file contains two CAs, both are trusted, and the one whose key is here signs.
 
 use serde::Serialize;
@@ -16,6 +16,7 @@ pub struct Generations<'a> {
     pub signing: Vec<&'a Cert>,
     /// The other CA's certificates: the new or the former one.
     pub other: Vec<&'a Cert>,
+    new_key: Option<Digest>,
 }
 
 /// The phase of a rotation on a node.
@@ -47,15 +48,20 @@ impl<'a> Generations<'a> {
         Some(Self {
             other: other.collect(),
             signing,
+            new_key: authority.new_key,
         })
     }
 
-    /// The phase that the certificates show. The CA whose certificate begins later is the new one.
+    /// The phase that the certificates show. Unless a run on this node added the new CA, it is the one whose certificate begins later.
     pub fn position(&self) -> Position {
         let begins = |certs: &[&Cert]| certs.iter().map(|cert| cert.not_before).max();
+        let is_other_new = match self.new_key {
+            Some(new) => self.signing.iter().all(|cert| cert.key_digest() != new),
+            None => begins(&self.other) > begins(&self.signing),
+        };
         match self.other.is_empty() {
             true => Position::Settled,
-            false if begins(&self.other) > begins(&self.signing) => Position::Trusted,
+            false if is_other_new => Position::Trusted,
             false => Position::Signing,
         }
     }
@@ -63,7 +69,7 @@ impl<'a> Generations<'a> {
 
 /// Whether a leaf's chain ends at the key of one of these certificates.
 pub fn is_of(leaf: &CredentialState, certs: &[&Cert]) -> bool {
-    let is_its = |cert: &&Cert| leaf.anchor == Some(Digest::of(cert.public_bits()));
+    let is_its = |cert: &&Cert| leaf.anchor == Some(cert.key_digest());
     certs.iter().any(is_its)
 }
 

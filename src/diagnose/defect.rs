@@ -9,7 +9,6 @@ use crate::node::location::Observed;
 use crate::node::profile::Profile;
 use crate::pki::cert::Cert;
 use crate::pki::chain;
-use crate::pki::digest::Digest;
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 
@@ -279,7 +278,7 @@ fn issuers<'a>(credential: &'a CredentialState, inventory: &'a Inventory) -> Vec
         return Vec::new();
     };
     // The signatures were checked before, and `anchor` is the result.
-    let is_anchor = |ca: &&Cert| Some(Digest::of(ca.public_bits())) == credential.anchor;
+    let is_anchor = |ca: &&Cert| Some(ca.key_digest()) == credential.anchor;
     let issued = |_: &Cert, by: &Cert| !anchors.contains(by) || is_anchor(&by);
     let Ok(way) = chain::way(leaf, others, anchors, &issued) else {
         return Vec::new();

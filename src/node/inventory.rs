@@ -40,9 +40,35 @@ pub struct Inventory {
     pub key_pairs: Vec<KeyPairState>,
     /// Certificates that the profile does not list, sorted by path.
     pub found: Vec<Found>,
+    /// The keys that rotations on this node have dropped; only where the copies of CAs in the API are looked at.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_keys: Vec<Digest>,
     /// The running processes; only for a live system.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub live: Option<Live>,
+}
+
+/// The digests of the public keys in the file of a CA or key pair, before and after a phase of a rotation.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub struct KeyChange {
+    pub before: Vec<Digest>,
+    pub after: Vec<Digest>,
+}
+
+impl KeyChange {
+    pub fn added(&self) -> impl Iterator<Item = Digest> {
+        self.after
+            .iter()
+            .filter(|key| !self.before.contains(key))
+            .copied()
+    }
+
+    pub fn removed(&self) -> impl Iterator<Item = Digest> {
+        self.before
+            .iter()
+            .filter(|key| !self.after.contains(key))
+            .copied()
+    }
 }
 
 /// The identity of a node.
@@ -121,6 +147,9 @@ pub struct AuthorityState {
     /// Other ids in the profile that lead to the same CA.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<String>,
+    /// The new key of an unfinished rotation, if a run on this node added it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new_key: Option<Digest>,
 }
 
 /// A leaf certificate with its key.
@@ -245,6 +274,9 @@ pub struct KeyPairState {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub public_keys: Vec<PublicKey>,
     pub private: Observed<KeyFacts>,
+    /// The new key of an unfinished rotation, if a run on this node added it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new_key: Option<Digest>,
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -325,6 +357,16 @@ impl Placement {
 }
 
 impl AuthorityState {
+    /// The digests of all public keys in its file.
+    pub fn trusted_keys(&self) -> Vec<Digest> {
+        self.chain
+            .present()
+            .into_iter()
+            .flatten()
+            .map(Cert::key_digest)
+            .collect()
+    }
+
     /// Whether the key of a tenant's CA is in a Secret of the management cluster, and signs for other tenants, too.
     pub fn is_shared(&self, inventory: &Inventory) -> bool {
         inventory.facts.first("fact:tenant").is_some()
@@ -401,6 +443,11 @@ impl CredentialState {
 }
 
 impl KeyPairState {
+    /// The digests of all public keys in its file.
+    pub fn trusted_keys(&self) -> Vec<Digest> {
+        self.public_keys.iter().map(|key| key.digest).collect()
+    }
+
     /// Whether the public key matches the private key; `None` if one of them cannot be read.
     pub fn pairs(&self) -> Option<bool> {
         Some(*self.public.present()? == self.private.present()?.public)
@@ -408,6 +455,37 @@ impl KeyPairState {
 }
 
 impl Inventory {
+    /// Whether the file of a CA or key pair has several keys.
+    pub fn may_be_rotating(&self) -> bool {
+        let cas = self.authorities.iter().map(AuthorityState::trusted_keys);
+        cas.chain(self.key_pairs.iter().map(KeyPairState::trusted_keys))
+            .any(|keys| keys.len() > 1)
+    }
+
+    /// Adds what earlier phases of rotations changed, oldest first. The files alone do not always show which key is the new one: public
+    /// keys have no dates, and a company's CA can be older than the cluster's.
+    pub fn add_rotations(&mut self, changes: &[KeyChange]) {
+        let mut trusted = Vec::new();
+        let mut new_key = |keys: Vec<Digest>| {
+            trusted.extend(&keys);
+            let is_unfinished =
+                |change: &&KeyChange| change.after.iter().all(|key| keys.contains(key));
+            changes
+                .iter()
+                .rev()
+                .filter(is_unfinished)
+                .find_map(|change| change.added().next())
+        };
+        for ca in &mut self.authorities {
+            ca.new_key = new_key(ca.trusted_keys());
+        }
+        for pair in &mut self.key_pairs {
+            pair.new_key = new_key(pair.trusted_keys());
+        }
+        let removed = changes.iter().flat_map(KeyChange::removed);
+        self.former_keys = removed.filter(|key| !trusted.contains(key)).collect();
+    }
+
     pub fn authority(&self, id: &str) -> Option<&AuthorityState> {
         self.authorities.iter().find(|authority| authority.is(id))
     }
@@ -442,7 +520,7 @@ impl Inventory {
         self.authorities.iter().any(|ca| {
             let mut certs = ca.chain.present().into_iter().flatten();
             let own = ca.key.present().map(|own| own.public);
-            own == Some(key.public) || certs.any(|ca| Digest::of(ca.public_bits()) == key.public)
+            own == Some(key.public) || certs.any(|ca| ca.key_digest() == key.public)
         })
     }
 
@@ -484,5 +562,5 @@ impl Inventory {
 }
 
 fn pairs(cert: Option<&Cert>, key: &Observed<KeyFacts>) -> Option<bool> {
-    Some(Digest::of(cert?.public_bits()) == key.present()?.public)
+    Some(cert?.key_digest() == key.present()?.public)
 }

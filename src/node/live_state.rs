@@ -197,6 +197,8 @@ pub enum CheckKind {
     Webhooks,
     /// A copy of a CA certificate in the API is up to date.
     Copy,
+    /// Such a copy has no CA that this node has dropped.
+    Dropped,
     /// An etcd member answers its peers.
     Member,
     /// The node would start again after a power failure.

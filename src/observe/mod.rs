@@ -19,8 +19,8 @@ use crate::host::fs::disk::Disk;
 use crate::host::{parallel, systemd};
 use crate::node::facts::Facts;
 use crate::node::inventory::{
-    AuthorityState, CredentialState, Inventory, KeyFacts, KeyPairState, KubeconfigState, Node,
-    Placement, Scope, WantedName,
+    AuthorityState, CredentialState, Inventory, KeyChange, KeyFacts, KeyPairState, KubeconfigState,
+    Node, Placement, Scope, WantedName,
 };
 use crate::node::kubeconfig::{Kubeconfig, Material};
 use crate::node::location::{Observed, Place};
@@ -39,7 +39,7 @@ use crate::pki::san::San;
 use crate::pki::utc::Utc;
 
 use reader::Reader;
-pub use reader::{KnownFlags, public_keys};
+pub use reader::{KnownFlags, parsed_key, public_keys};
 use writers::Writers;
 
 /// What to observe, and the time to judge it by.
@@ -71,7 +71,7 @@ pub fn complete(disk: &Disk, profile: Profile, known: &KnownFlags) -> Result<Pro
     Ok(profile.with_discovered(&facts))
 }
 
-/// Returns the inventory of a node.
+/// Returns the inventory of a node. `rotations` reads what earlier runs did to its keys, and is called only if that matters.
 ///
 /// # Errors
 ///
@@ -80,6 +80,7 @@ pub fn observe(
     disk: &Disk,
     profile: &Profile,
     look: &ObserveOptions,
+    rotations: impl FnOnce() -> Vec<KeyChange>,
 ) -> Result<Inventory, StoreError> {
     let reader = Reader::new(disk, &look.known);
     let mut facts = Facts::default();
@@ -157,8 +158,12 @@ pub fn observe(
         credentials,
         key_pairs,
         found,
+        former_keys: Vec::new(),
         live: None,
     };
+    if inventory.may_be_rotating() || disk.is_live() && look.depth == Depth::Proof {
+        inventory.add_rotations(&rotations());
+    }
     // In a chroot or a rescue system, systemd does not run, nor do the node's components.
     if disk.is_live() && look.depth != Depth::Files && systemd::is_running() {
         inventory.live = Some(live::look(disk, profile, &inventory, look.depth));
@@ -200,6 +205,7 @@ fn authorities(
             crowded: Vec::new(),
             keys: Vec::new(),
             aliases: Vec::new(),
+            new_key: None,
         };
         state.may_be_planted = writers.may_have_planted(&state);
         match all.iter_mut().find(|known| is_one(writers, known, &state)) {
@@ -394,7 +400,7 @@ fn union(names: &mut Vec<WantedName>, more: &[WantedName]) {
 /// Moves the certificate that matches the CA's key to the front of its bundle.
 fn signing_first(mut chain: Vec<Cert>, key: &Observed<KeyFacts>) -> Vec<Cert> {
     if let Some(key) = key.present() {
-        let fits = |cert: &Cert| Digest::of(cert.public_bits()) == key.public;
+        let fits = |cert: &Cert| cert.key_digest() == key.public;
         if let Some(index) = chain.iter().position(fits) {
             chain[..=index].rotate_right(1);
         }
@@ -520,7 +526,7 @@ fn read_kubeconfig(
         (Material::Absent, _) if state.optional && state.signer.is_empty() => {},
         (cert, key) => {
             state.chain = embedded(cert, reader::parsed_certs, "names no client certificate");
-            state.key = embedded(key, reader::parsed_key, "names no client key");
+            state.key = embedded(key, parsed_key, "names no client key");
         },
     }
     Ok(())
@@ -736,6 +742,7 @@ fn key_pairs(
             public,
             public_keys,
             private,
+            new_key: None,
         });
     }
     Ok(all)

@@ -272,7 +272,7 @@ pub(super) fn parsed_certs(text: &[u8]) -> Observed<Vec<Cert>> {
     }
 }
 
-pub(super) fn parsed_key(text: &[u8]) -> Observed<KeyFacts> {
+pub fn parsed_key(text: &[u8]) -> Observed<KeyFacts> {
     match PrivateKey::from_pem(text) {
         Err(error) => Observed::Unknown(error.to_string()),
         Ok(key) => match key_facts(&key) {

@@ -171,7 +171,19 @@ pub fn plan(target: &Target, policy: &Policy) -> Result<(Inventory, Plan), Rescu
         add_copies(target, &mut inventory);
     }
     origin::refuse_changed_authorities(&inventory, policy)?;
-    let plan = plan::plan(&inventory, &target.profile, policy)?;
+    let mut plan = plan::plan(&inventory, &target.profile, policy)?;
+    // The same phase may have changed the files earlier, when it could not change the API.
+    let publishes = |rotation: &Rotation| {
+        rotation.phase != Phase::Sign
+            && !rotation.authorities.is_empty()
+            && !rotation.despite_copies
+    };
+    if rotation.is_some_and(publishes) && plan.phases.commit.is_empty() && inventory.live.is_some()
+    {
+        inventory.add_rotations(&runs::rotations(target));
+        add_copies(target, &mut inventory);
+        plan = plan::plan(&inventory, &target.profile, policy)?;
+    }
     match check::violations(&plan, &inventory) {
         broken if broken.is_empty() => Ok((inventory, plan)),
         broken => Err(RescueError::Bug(broken)),

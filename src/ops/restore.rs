@@ -170,7 +170,7 @@ pub fn read_copy(target: &Target, directory: &Path) -> Result<Backup, RescueErro
         depth: Depth::Files,
         ..target.look.clone()
     };
-    let inventory = observe::observe(&disk, &target.profile, &look)?;
+    let inventory = observe::observe(&disk, &target.profile, &look, Vec::new)?;
     let backup = Backup::collect(&disk, &target.profile, &inventory, AuthorityKeys::Kept);
     let mut backup = backup.map_err(RescueError::Backup)?;
     if backup.manifest.entries.is_empty() {
@@ -244,6 +244,7 @@ pub fn plan_restore(
         owners: backup.manifest.owners.clone(),
         remaining: Vec::new(),
         downtime_seconds: 0,
+        keys: Vec::new(),
         policy: crate::plan::Policy::default(),
     })
 }
@@ -379,17 +380,14 @@ fn former_key<'a>(inventory: &'a Inventory, backup: &Backup) -> Option<&'a str> 
 
 /// The id of a CA or key pair that works, and has another private key in the backup. This needs no clock.
 fn other_signer<'a>(inventory: &'a Inventory, backup: &Backup) -> Option<&'a str> {
-    let cas = inventory
-        .authorities
-        .iter()
-        .map(|ca| (&ca.id, &ca.key_path, ca.pairs()));
-    let pairs = inventory
-        .key_pairs
-        .iter()
-        .map(|pair| (&pair.id, &pair.private_path, pair.pairs()));
-    cas.chain(pairs).find_map(|(id, path, works)| {
-        let then = backup.manifest.entries.get(&Place::File(path.clone()))?;
-        (works? && then.sha256 != inventory.version(path)?.sha256).then_some(id.as_str())
+    let cas = inventory.authorities.iter();
+    let cas = cas.map(|ca| (&ca.id, &ca.key_path, &ca.key, ca.pairs()));
+    let pairs = inventory.key_pairs.iter();
+    let pairs = pairs.map(|pair| (&pair.id, &pair.private_path, &pair.private, pair.pairs()));
+    cas.chain(pairs).find_map(|(id, path, key, works)| {
+        let then = observe::parsed_key(backup.bytes(&Place::File(path.clone()))?);
+        let then = then.present().map(|key| key.public);
+        (works? && then != Some(key.present()?.public)).then_some(id.as_str())
     })
 }
 

@@ -2,23 +2,17 @@
 
 use std::path::Path;
 
-use crate::apply::journal::{self, RunEnd};
-use crate::diagnose::ca_generations::Generations;
-use crate::host::fs::{Readers, StoreError};
-use crate::node::inventory::{AuthorityState, Inventory, KeyFacts};
-use crate::node::location::Version;
+use crate::host::fs::Readers;
+use crate::node::inventory::{AuthorityState, KeyFacts};
 use crate::observe::Depth;
 use crate::ops::ca::{self, CaError, Made, NewFile};
-use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::cert::Cert;
 use crate::pki::crypto::{self, Signer};
-use crate::pki::digest::Digest;
 use crate::pki::issue;
 use crate::pki::key::{KeyAlgorithm, KeyForm, PrivateKey};
 use crate::pki::pem;
 use crate::pki::utc::Utc;
-use crate::plan::step::Source;
 
 #[derive(Clone, Debug, Default)]
 pub struct RotationOptions {
@@ -121,62 +115,4 @@ fn algorithm_and_form(
         _ => KeyForm::Pkcs8,
     };
     (algorithm, form)
-}
-
-/// One of these CAs or key pairs whose file is as the phase `trust` wrote it. The files alone do not always show which key is the new
-/// one: public keys have no dates, and a company's CA can be older than the cluster's.
-pub fn only_trusted<'a>(
-    target: &Target,
-    mut ids: Vec<&'a String>,
-) -> Result<Option<&'a String>, StoreError> {
-    let names = runs::run_names(target)?.into_iter().rev();
-    let all = names.filter_map(|name| runs::open_run(target, &name).ok());
-    let mut written = Vec::new();
-    for run in all.filter(|run| journal::end(run.records()) == Some(RunEnd::Done)) {
-        ids.retain(|id| {
-            let steps = run
-                .plan
-                .phases
-                .commit
-                .iter()
-                .filter(|step| step.credential == **id);
-            let sources: Vec<&Source> = steps
-                .flat_map(|step| &step.parts)
-                .map(|(_, source)| source)
-                .collect();
-            if !sources
-                .iter()
-                .any(|source| matches!(source, Source::Carried(_)))
-            {
-                written.extend(sources.iter().filter_map(|source| match source {
-                    Source::Text(text) => Some((*id, Digest::of(text.as_bytes()))),
-                    _ => None,
-                }));
-            }
-            sources.is_empty()
-        });
-        if ids.is_empty() {
-            break;
-        }
-    }
-    if written.is_empty() {
-        return Ok(None);
-    }
-    let inventory = target.observe(false, Depth::Files)?;
-    let is_unchanged = |(id, digest): &(&String, Digest)| {
-        with_two_keys(&inventory, id).is_some_and(|file| file.sha256 == *digest)
-    };
-    Ok(written.into_iter().find(is_unchanged).map(|(id, _)| id))
-}
-
-/// The public file of a CA or key pair that signs on this node, if it has another key, too.
-fn with_two_keys<'a>(inventory: &'a Inventory, id: &str) -> Option<&'a Version> {
-    if let Some(ca) = inventory.authority(id) {
-        let has_two = ca.pairs()? && !Generations::of(ca)?.other.is_empty();
-        return inventory.version(&ca.cert_path).filter(|_| has_two);
-    }
-    let pair = inventory.key_pairs.iter().find(|pair| pair.id == id)?;
-    inventory
-        .version(&pair.public_path)
-        .filter(|_| pair.public_keys.len() > 1)
 }

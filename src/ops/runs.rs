@@ -10,6 +10,7 @@ use crate::apply::run_dir::{self, Run, RunError};
 use crate::diagnose::remedy::Remedy;
 use crate::host::clock::Stopwatch;
 use crate::host::fs::StoreError;
+use crate::node::inventory::KeyChange;
 use crate::node::temporary_access::{ActiveGrant, Kind};
 use crate::observe;
 use crate::ops::copies;
@@ -183,6 +184,14 @@ pub fn left_open(target: &Target) -> Result<LeftOpen, StoreError> {
         }
     }
     Ok(left)
+}
+
+/// How finished runs changed the trusted keys, oldest first. Skips unreadable runs, which `runs list` reports.
+pub fn rotations(target: &Target) -> Vec<KeyChange> {
+    let names = run_names(target).unwrap_or_default().into_iter();
+    let runs = names.filter_map(|name| open_run(target, &name).ok());
+    let done = runs.filter(|run| journal::end(run.records()) == Some(RunEnd::Done));
+    done.flat_map(|run| run.plan.keys).collect()
 }
 
 /// Summarises all runs, oldest first.

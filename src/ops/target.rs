@@ -16,6 +16,7 @@ use crate::node::template;
 use crate::node::unit_file;
 use crate::observe::clients::{ClientError, Login};
 use crate::observe::{self, Depth, KnownFlags, ObserveOptions};
+use crate::ops::runs;
 use crate::pki::digest::Digest;
 use crate::pki::utc::Utc;
 
@@ -189,6 +190,7 @@ impl Target {
                 depth,
                 ..self.look.clone()
             },
+            || runs::rotations(self),
         )
     }
 }

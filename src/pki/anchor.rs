@@ -8,7 +8,7 @@ use crate::pki::digest::Digest;
 pub struct Anchors {
     /// The certificates of each CA file; the CA that signs comes first.
     pub sets: Vec<Vec<Cert>>,
-    /// Digests of CA certificates that components must no longer trust.
+    /// Digests of the keys that components must no longer trust, with whichever certificate.
     pub former: Vec<Digest>,
 }
 
@@ -19,7 +19,9 @@ pub enum Copied {
     Foreign,
     /// The copy has all certificates.
     Same,
-    /// The copy has the CAs that sign now, but lacks the next CA or still has a former one.
+    /// The copy has all certificates, and that of a former CA.
+    Former,
+    /// The copy has the CAs that sign now, but lacks the next CA.
     Different,
     /// The copy lacks a CA that signs now.
     Outdated,
@@ -56,10 +58,10 @@ impl Anchors {
             Copied::Foreign
         } else if matching.iter().any(|set| !holds(&set[0])) {
             Copied::Outdated
-        } else if matching.iter().any(|set| !set.iter().all(holds))
-            || certs.iter().any(|cert| self.is_former(cert))
-        {
+        } else if matching.iter().any(|set| !set.iter().all(holds)) {
             Copied::Different
+        } else if certs.iter().any(|cert| self.is_former(cert)) {
+            Copied::Former
         } else {
             Copied::Same
         }
@@ -89,7 +91,7 @@ impl Anchors {
     }
 
     fn is_former(&self, cert: &Cert) -> bool {
-        self.former.contains(&cert.sha256())
+        self.former.contains(&cert.key_digest())
     }
 }
 
@@ -128,7 +130,7 @@ mod tests {
         let (old, new, other) = (ca("a", 1, 1), ca("a", 2, 2), ca("b", 3, 3));
         let anchors = |set: &[&Cert], former: &[&Cert]| Anchors {
             sets: vec![set.iter().map(|cert| (*cert).clone()).collect()],
-            former: former.iter().map(|cert| cert.sha256()).collect(),
+            former: former.iter().map(|cert| cert.key_digest()).collect(),
         };
         let compare = |anchors: &Anchors, held: &[&Cert]| {
             let held: Vec<Cert> = held.iter().map(|cert| (*cert).clone()).collect();
@@ -145,7 +147,8 @@ mod tests {
             Copied::Outdated
         );
         let dropped = anchors(&[&new], &[&old]);
-        assert_eq!(compare(&dropped, &[&new, &old]), Copied::Different);
+        assert_eq!(compare(&dropped, &[&new, &old]), Copied::Former);
+        assert_eq!(compare(&dropped, &[&new, &renewed]), Copied::Former);
         assert_eq!(compare(&dropped, &[&new]), Copied::Same);
     }
 
@@ -154,7 +157,7 @@ mod tests {
         let (old, new, other) = (ca("a", 1, 1), ca("a", 2, 2), ca("b", 3, 3));
         let anchors = Anchors {
             sets: vec![vec![new.clone()]],
-            former: vec![old.sha256()],
+            former: vec![old.key_digest()],
         };
         let held = vec![other.clone(), old.clone(), new.clone()];
         assert_eq!(anchors.mended(held), [other.clone(), new.clone()]);

@@ -192,6 +192,11 @@ impl Cert {
         &self.der[self.public_bits.clone()]
     }
 
+    /// Identifies the public key, also after a renewal of the certificate.
+    pub fn key_digest(&self) -> Digest {
+        Digest::of(self.public_bits())
+    }
+
     /// The DER of `TBSCertificate`, which the signature covers.
     pub fn tbs(&self) -> &[u8] {
         &self.der[self.tbs.clone()]

@@ -24,7 +24,9 @@ use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
 use crate::node::facts::USER;
-use crate::node::inventory::{AuthorityState, CredentialState, Inventory, Node, Placement, Scope};
+use crate::node::inventory::{
+    AuthorityState, CredentialState, Inventory, KeyChange, Node, Placement, Scope,
+};
 use crate::node::live_state::{Obstacle, ObstacleKind, Other, Outcome};
 use crate::node::location::Observed;
 use crate::node::profile::{Consumer, Profile, Reads, RestartKind, Software};
@@ -78,6 +80,9 @@ pub struct Plan {
     /// For how many seconds the API server will probably not answer, as measured on an idle node.
     #[serde(default)]
     pub downtime_seconds: u32,
+    /// How a phase of a rotation changes the trusted keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<KeyChange>,
     /// What the operator asked for. Whoever applies a saved plan makes the same plan from it again.
     #[serde(default)]
     pub policy: Policy,
@@ -308,13 +313,7 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
             .sort_by(|a, b| (a.code, &a.subject).cmp(&(b.code, &b.subject)));
         return Err(Refusals(draft.refusals));
     }
-    let restarts = restarts::plan(
-        &draft.changed,
-        (&draft.former, &draft.coming),
-        inventory,
-        profile,
-        policy,
-    );
+    let restarts = restarts::plan(&draft.changed, &draft.keys, inventory, profile, policy);
     draft.refuse_obstacles(&restarts, inventory, profile, policy);
     if !draft.refusals.is_empty() {
         return Err(Refusals(draft.refusals));
@@ -351,6 +350,7 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
         owners: BTreeMap::new(),
         remaining,
         downtime_seconds,
+        keys: draft.keys,
         policy: policy.clone(),
     })
 }
@@ -526,10 +526,7 @@ fn in_restart_order<'a>(inventory: &'a Inventory, profile: &Profile) -> Vec<&'a 
 struct Draft {
     phases: Phases,
     changed: Vec<String>,
-    /// CA certificates that must no longer be trusted.
-    former: Vec<Digest>,
-    /// CA certificates that must be trusted from now on.
-    coming: Vec<Digest>,
+    keys: Vec<KeyChange>,
     refusals: Vec<Finding>,
 }
 
@@ -672,8 +669,9 @@ impl Draft {
         if !change.replacements.is_empty() {
             self.changed.extend(aliases.iter().cloned());
         }
-        self.former.extend(change.former);
-        self.coming.extend(change.coming);
+        if change.keys.before != change.keys.after {
+            self.keys.push(change.keys);
+        }
         for (id, replacement) in change.replacements {
             self.replace(&id, vec![replacement], inventory);
             if !self.changed.contains(&id) {

@@ -8,11 +8,10 @@
 
 use crate::diagnose::defect::{self, RenewBefore, Status};
 use crate::diagnose::not_reloaded;
-use crate::node::inventory::{CredentialState, Inventory, Placement};
+use crate::node::inventory::{CredentialState, Inventory, KeyChange, Placement};
 use crate::node::live_state::{Check, CheckKind, Live, Member, Obstacle, ObstacleKind, Outcome};
 use crate::node::location::Observed;
 use crate::node::profile::{Consumer, Profile, Reads, RestartKind, Role};
-use crate::pki::digest::Digest;
 use crate::plan::step::{Converge, Hold, Phase, ProcessAction, Proof, Remaining};
 use crate::plan::{Policy, Restart};
 
@@ -84,7 +83,7 @@ enum Need {
 /// Plans how the components that read the changed credentials start to use them.
 pub(super) fn plan(
     changed: &[String],
-    (former, coming): (&[Digest], &[Digest]),
+    keys: &[KeyChange],
     inventory: &Inventory,
     profile: &Profile,
     policy: &Policy,
@@ -119,6 +118,9 @@ pub(super) fn plan(
         let mut health = live.health.iter();
         if policy.approve_serving && health.any(|check| check.kind == CheckKind::Approval) {
             draft.push("kubelet", ProcessAction::Approve, APPROVE);
+        }
+        if has_outdated_copies(live) {
+            draft.publish(keys, inventory);
         }
         return Restarts {
             converge: draft.steps,
@@ -166,10 +168,8 @@ pub(super) fn plan(
         .authorities
         .iter()
         .any(|known| changed.contains(&known.id));
-    if renewed && profile.with_role(Role::ApiServer).is_some() {
-        let (former, coming) = (former.to_vec(), coming.to_vec());
-        let why = "API objects contain copies of the CAs";
-        draft.push("node", ProcessAction::Publish { former, coming }, why);
+    if renewed && profile.with_role(Role::ApiServer).is_some() || has_outdated_copies(live) {
+        draft.publish(keys, inventory);
     }
     let steps = held.map(|(who, why)| Hold {
         id: Phase::Hold.after(0),
@@ -181,6 +181,13 @@ pub(super) fn plan(
         converge: draft.steps,
         waits: None,
     }
+}
+
+/// Whether a copy of the CAs in the API was looked at, and is not known to be as the files.
+fn has_outdated_copies(live: &Live) -> bool {
+    let mut checks = live.health.iter();
+    checks
+        .any(|check| matches!(check.kind, CheckKind::Copy | CheckKind::Dropped) && !check.passed())
 }
 
 fn need(
@@ -469,6 +476,22 @@ impl Draft<'_> {
                 "was held back until all kubelets report",
             );
         }
+    }
+
+    /// Updates the copies of the CAs in the API.
+    fn publish(&mut self, keys: &[KeyChange], inventory: &Inventory) {
+        let coming: Vec<_> = keys.iter().flat_map(KeyChange::added).collect();
+        let earlier = inventory
+            .former_keys
+            .iter()
+            .filter(|key| !coming.contains(key));
+        let former = keys
+            .iter()
+            .flat_map(KeyChange::removed)
+            .chain(earlier.copied())
+            .collect();
+        let why = "API objects contain copies of the CAs";
+        self.push("node", ProcessAction::Publish { former, coming }, why);
     }
 
     fn push(&mut self, who: &str, act: ProcessAction, why: &str) {

@@ -303,9 +303,9 @@ pub enum ProcessAction {
     Prove(Proof),
     /// Updates the copies of CA certificates in the API.
     Publish {
-        /// The digests of CA certificates to remove from the copies.
+        /// The digests of the keys whose CA certificates are removed from the copies.
         former: Vec<Digest>,
-        /// The digests of new CA certificates. A rollback removes them from the copies.
+        /// The digests of new keys. A rollback removes their certificates from the copies.
         coming: Vec<Digest>,
     },
     /// Approves the kubelet's request for a serving certificate.

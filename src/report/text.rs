@@ -106,7 +106,11 @@ pub fn plan(plan: &Plan, inventory: &Inventory, paint: &dyn Paint) -> String {
     let text = head + &changes(plan, Some(inventory), inventory.scope, paint);
     // The node may be unable to check a CA certificate from elsewhere, so the operator compares its digest.
     let mut given = plan.policy.given.keys();
-    if given.any(|id| inventory.authority(id).is_some()) {
+    let adds_keys = plan
+        .keys
+        .iter()
+        .any(|change| change.added().next().is_some());
+    if adds_keys || given.any(|id| inventory.authority(id).is_some()) {
         return text + &contents(plan, paint);
     }
     text

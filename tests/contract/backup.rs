@@ -663,7 +663,10 @@ fn nodes_with_one_state_directory_undo_only_their_own_runs() {
     }
     let theirs = other.snapshot();
     let listed = node.run(&[&at[..], &["runs", "list", "--output", "json"]].concat());
-    assert_eq!(listed.exits(0).json()["runs"].as_array().unwrap().len(), 1);
+    let listed = listed.exits(0).json();
+    let [own] = &listed["runs"].as_array().unwrap()[..] else {
+        panic!("{listed}");
+    };
     let of_machine = crate::harness::run(
         &[
             &at[..],
@@ -683,6 +686,15 @@ fn nodes_with_one_state_directory_undo_only_their_own_runs() {
     node.run(&[&at[..], &["rollback", "--yes"]].concat())
         .exits(5)
         .says("--state-dir");
+    node.run(
+        &[
+            &at[..],
+            &["rollback", own["run"].as_str().unwrap(), "--yes"],
+        ]
+        .concat(),
+    )
+    .exits(5)
+    .says("changed the node");
     fs::remove_dir_all(&node.root).unwrap();
     fs::rename(aside, &node.root).unwrap();
     node.run(&[&at[..], &["rollback", "--yes"]].concat())

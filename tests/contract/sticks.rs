@@ -166,8 +166,11 @@ fn a_rotation_drops_no_new_key_and_takes_no_ca_that_was_added_later() {
         export RESCUE_KIT_NOW=$(date -u -d tomorrow +%FT%TZ); rk ca renew ca etcd-ca front-proxy-ca --yes
         for what in ca sa; do
             rk $what rotate trust --from new --yes
-            refused 'would drop the new one' $what rotate drop --yes
+            rk ca renew ca etcd-ca front-proxy-ca --yes
+            refused 'RK0106 .* still signs with the' $what rotate drop --yes
         done
+        cp -a root ended; for phase in 'sign --from new' drop; do rk --root ended ca rotate $phase --yes; done
+        cmp new/ca.crt ended/etc/kubernetes/pki/ca.crt
         cat new/etcd-ca.crt >>new/ca.crt
         for phase in trust sign; do refused 'did not sign the certificate before it' ca rotate $phase --from new --yes; done";
     with_stick("ext4", script);
@@ -204,5 +207,18 @@ fn no_plain_copy_is_written_where_every_user_can_read_it() {
         rk ca export --out fat/public
         umount fat; mount.exfat-fuse -o umask=077 "$disk" fat
         rk run --all --yes --backup-to fat"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_same_key_in_other_bytes_is_no_rotation() {
+    let script = r#"rk backup create --to stick; echo >>"$pki/sa.key"; rk backup restore stick/backup-* --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_plan_of_a_rotation_shows_the_fingerprint_of_the_new_ca() {
+    let script = r#"rk ca rotate begin --out new --yes; rk ca rotate trust --from new --check >shown
+        grep "$(openssl x509 -in new/ca.crt -outform der | sha256sum | cut -c -64)" shown"#;
     with_stick("ext4", script);
 }

@@ -80,7 +80,7 @@ metadata: {name: freeze}
 spec: {policyName: freeze, validationActions: [Deny]}
 END";
     lab.shell("cp1", frozen);
-    let create = ["create", "configmap", "probe"];
+    let create = ["create", "configmap", "probe", "--dry-run=server"];
     lab.wait("policy", || {
         lab.kubectl("cp1", &create).stderr.contains("frozen")
     });

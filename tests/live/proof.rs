@@ -65,6 +65,11 @@ fn the_certificate_of_an_aggregated_api_is_named_before_it_ends() {
     // The lab has no kube-proxy, so the API server must go to the endpoint itself.
     let manifest = "/etc/kubernetes/manifests/kube-apiserver.yaml";
     lab.shell("cp1", &format!("sed -i 's/^    - kube-apiserver$/&\\n    - --enable-aggregator-routing=true/' {manifest}"));
+    // The former API server is ready until the kubelet stops it.
+    let new = "grep -qsa 'enable-aggregator-routin[g]' /proc/[0-9]*/cmdline";
+    lab.wait("new API server", || {
+        lab.exec("cp1", &["sh", "-c", new]).code == 0
+    });
     lab.shell("cp1", AGGREGATED);
     let ready = "jsonpath={.status.conditions[?(@.type==\"Available\")].status}";
     let service = ["get", "apiservice", "v1.example.org", "-o", ready];

@@ -387,3 +387,37 @@ fn a_second_ca_is_taken_out_of_the_kubeconfig_of_a_running_scheduler() {
     );
     lab.assert_recovered("cp1");
 }
+
+#[test]
+fn a_phase_that_left_the_api_alone_is_noticed_and_completed() {
+    let lab = ControlPlane::one();
+    let former = lab.shell("cp1", &format!("cat {PKI}/ca.crt"));
+    begin(&lab, &["ca"]);
+    let only_files = |phase| {
+        lab.kit(
+            "cp1",
+            &[
+                "ca",
+                "rotate",
+                phase,
+                "--from",
+                NEW,
+                "--restart",
+                "never",
+                "--yes",
+            ],
+        );
+        lab.kit("cp1", &["run", "--restart", "always", "--yes"])
+            .ok();
+        lab.kit("cp1", &["verify"]).ok()
+    };
+    only_files("trust").says("cluster-info: does not contain the new CA");
+    turn(&lab, "cp1", "trust").ok();
+    turn(&lab, "cp1", "sign").ok();
+    only_files("drop")
+        .says("still trusts a CA that this node has dropped")
+        .says("rescue-kit ca rotate drop");
+    turn(&lab, "cp1", "drop").ok();
+    assert_forgotten(&lab, &["cp1"], &former);
+    turn(&lab, "cp1", "drop").ok().says("nothing to do");
+}

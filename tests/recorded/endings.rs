@@ -251,6 +251,10 @@ fn failed(kind: CheckKind) -> Option<Check> {
             "one that is read back",
             "the API refused configmaps with 500",
         ),
+        CheckKind::Dropped => (
+            "configmap kube-public/cluster-info",
+            "still trusts a CA that this node has dropped",
+        ),
         CheckKind::Admission => ("new objects", "exceeded quota: none"),
         CheckKind::Approval => (
             "cp1",
@@ -278,7 +282,7 @@ fn failed(kind: CheckKind) -> Option<Check> {
     Some(Check::new(kind, subject, Some(why.to_owned())))
 }
 
-const LIVE: [CheckKind; 19] = [
+const LIVE: [CheckKind; 20] = [
     CheckKind::Runs,
     CheckKind::Served,
     CheckKind::Listens,
@@ -296,6 +300,7 @@ const LIVE: [CheckKind; 19] = [
     CheckKind::Webhook,
     CheckKind::Webhooks,
     CheckKind::Copy,
+    CheckKind::Dropped,
     CheckKind::Member,
     CheckKind::ColdStart,
 ];

@@ -60,7 +60,7 @@ impl ProcessController<'_> {
                     copy.subject, copy.by
                 )
             })),
-            // No later run would know the former CA, which aggregated servers would go on trusting.
+            // Aggregated servers would go on trusting the former CA.
             Err(GateError::Kube(KubeError::Https(error)))
                 if way == Direction::Forward && !former.is_empty() =>
             {

@@ -29,19 +29,15 @@ pub fn successors(
     }
     given.retain(|id, _| ids.is_empty() || ids.contains(id));
     let each = given.into_iter().map(|(id, Given { chain, .. })| {
-        refuse_strangers(&dir.join(format!("{id}.crt")), &chain)?;
-        let key = matching_key(
-            dir,
-            &id,
-            chain.first().map(|cert| Digest::of(cert.public_bits())),
-        )?;
+        refuse_broken_chain(&dir.join(format!("{id}.crt")), &chain)?;
+        let key = matching_key(dir, &id, chain.first().map(Cert::key_digest))?;
         Ok((id, Successor { chain, key }))
     });
     each.collect()
 }
 
 /// The node trusts every certificate in the file, and openssl shows only the first.
-fn refuse_strangers(path: &Path, chain: &[Cert]) -> Result<(), Failure> {
+fn refuse_broken_chain(path: &Path, chain: &[Cert]) -> Result<(), Failure> {
     let Some(pair) = chain
         .windows(2)
         .find(|pair| crypto::verify(&pair[0], &pair[1]).is_err())

@@ -56,6 +56,9 @@ pub fn remedy_of_check(check: &Check, profile: &Profile) -> Remedy {
         CheckKind::Member | CheckKind::Heartbeats => {
             return "on those nodes: rescue-kit run".into();
         },
+        CheckKind::Dropped => {
+            return "on the other control planes, then here: rescue-kit ca rotate drop".into();
+        },
         CheckKind::Served => return RESTART.into(),
         CheckKind::Runs | CheckKind::Health | CheckKind::Listens => {
             let mut consumers = profile.consumer.iter();

@@ -37,6 +37,7 @@ pub(super) fn begin_access(
         owners: BTreeMap::new(),
         remaining: Vec::new(),
         downtime_seconds: 0,
+        keys: Vec::new(),
         policy: crate::plan::Policy::default(),
     };
     let directories = preparation::state_directory(target)?;

@@ -112,7 +112,7 @@ fn is_replaced(id: &str, given: &Given, used: &BTreeSet<Digest>, inventory: &Inv
     let in_place = inventory.credential(id).and_then(|one| one.key.present());
     given.chain.first().is_some_and(|leaf| {
         used.contains(&Digest::of(&leaf.spki))
-            && in_place.is_none_or(|key| key.public != Digest::of(leaf.public_bits()))
+            && in_place.is_none_or(|key| key.public != leaf.key_digest())
     })
 }
 
@@ -230,7 +230,7 @@ fn find_key(
     }
     let credential = inventory.credential(&entry.id);
     let in_place = credential.and_then(|credential| credential.key.present());
-    if in_place.is_some_and(|key| key.public == Digest::of(leaf.public_bits())) {
+    if in_place.is_some_and(|key| key.public == leaf.key_digest()) {
         let key = None;
         return Ok(Ok(Given { chain: certs, key }));
     }

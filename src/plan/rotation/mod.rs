@@ -17,7 +17,9 @@ use std::path::{Path, PathBuf};
 use crate::diagnose::ca_generations::{Generations, Position, is_of, leaves_of_other_cas};
 use crate::diagnose::defect::{RenewBefore, other_cas};
 use crate::diagnose::finding::{Code, Finding, Severity};
-use crate::node::inventory::{AuthorityState, CredentialState, Inventory, Placement, PublicKey};
+use crate::node::inventory::{
+    AuthorityState, CredentialState, Inventory, KeyChange, Placement, PublicKey,
+};
 use crate::node::live_state::{CheckKind, Outcome};
 use crate::node::location::{Observed, Place};
 use crate::node::profile::Profile;
@@ -33,8 +35,7 @@ pub(super) use signer::is_own_file;
 #[derive(Clone, Debug)]
 pub struct Rotation {
     pub phase: Phase,
-    /// The new CAs, by the ids of the old ones. Without a new CA, the younger of the two in the CA's file counts as the new
-    /// one.
+    /// The new CAs, by the ids of the old ones. Without a new CA, [`Generations::position`] says which one is new.
     pub authorities: BTreeMap<String, Option<Successor>>,
     /// The new key pairs, by the ids of the old ones. Without one, the pair whose private key is installed counts as the new
     /// one.
@@ -79,10 +80,7 @@ pub(super) struct RotationChange {
     pub(super) replacements: Vec<(String, Replacement)>,
     /// The new content of the CA's file.
     pub(super) chain: Vec<Cert>,
-    /// The certificates that are no longer trusted afterwards.
-    pub(super) former: Vec<Digest>,
-    /// The certificates that become trusted.
-    pub(super) coming: Vec<Digest>,
+    pub(super) keys: KeyChange,
 }
 
 impl Rotation {
@@ -138,7 +136,7 @@ pub(super) fn project(inventory: &mut Inventory, id: &str, chain: &[Cert]) {
         return;
     };
     if let (Observed::Present(key), Some(signing)) = (&mut authority.key, chain.first()) {
-        key.public = Digest::of(signing.public_bits());
+        key.public = signing.key_digest();
     }
     authority.chain = Observed::Present(chain.to_vec());
     let aliases = authority.aliases.clone();
@@ -234,7 +232,7 @@ impl OnNode<'_> {
     fn sign(&self, successor: &Successor, despite_copies: bool) -> Result<RotationChange, Finding> {
         let key = self.new_signing_key(successor)?;
         if !despite_copies && let Some(why) = self.lacking_copies() {
-            let hint = "wait for it, or go on without: --despite-copies";
+            let hint = "wait for it, repeat the phase trust, or go on without: --despite-copies";
             return Err(refusal(
                 self.authority,
                 &format!("cannot be replaced yet: {why}"),
@@ -339,7 +337,7 @@ impl OnNode<'_> {
     /// The certificates that remain trusted.
     fn remaining(&self, successor: Option<&Successor>) -> Result<Vec<&Cert>, Finding> {
         let refuse = |text: &str, hint: &str| Err(refusal(self.authority, text, hint));
-        let Generations { signing, other } = &self.generations;
+        let Generations { signing, other, .. } = &self.generations;
         let is_new = |certs: &[&Cert]| match successor {
             Some(successor) => certs.contains(&&successor.chain[0]),
             None => false,
@@ -361,7 +359,7 @@ impl OnNode<'_> {
 
     /// All certificates of the CA's file, the signing one first.
     fn held(&self) -> Vec<Cert> {
-        let Generations { signing, other } = &self.generations;
+        let Generations { signing, other, .. } = &self.generations;
         signing
             .iter()
             .chain(other)
@@ -452,15 +450,12 @@ impl OnNode<'_> {
             },
             _ => true,
         });
-        let held = self.held();
-        let lacking = |some: &[Cert], others: &[Cert]| -> Vec<Digest> {
-            let lacking = some.iter().filter(|cert| !others.contains(cert));
-            lacking.map(Cert::sha256).collect()
-        };
         RotationChange {
             replacements,
-            former: lacking(&held, &chain),
-            coming: lacking(&chain, &held),
+            keys: KeyChange {
+                before: self.authority.trusted_keys(),
+                after: chain.iter().map(Cert::key_digest).collect(),
+            },
             chain,
         }
     }

@@ -1,8 +1,7 @@
 //! Plans the rotation of the key pair that signs and verifies service account tokens.
 
 use crate::diagnose::finding::{Code, Finding, Severity};
-use crate::node::inventory::{KeyPairState, PublicKey};
-use crate::plan::replacement::Replacement;
+use crate::node::inventory::{KeyChange, KeyPairState, PublicKey};
 use crate::plan::rotation::{NewPair, Phase, RotationChange, replacement};
 use crate::plan::step::{Slot, Source};
 
@@ -27,7 +26,9 @@ pub(in crate::plan) fn turn(
             "rescue-kit inspect",
         );
     }
-    let own = |key: &&PublicKey| pair.private.present().map(|key| key.public) == Some(key.digest);
+    let signing = pair.private.present().map(|key| key.public);
+    let own = |key: &&PublicKey| signing == Some(key.digest);
+    let new_key = new.map(|new| new.public.digest).or(pair.new_key);
     let is_known = |new: &NewPair| {
         pair.public_keys
             .iter()
@@ -37,10 +38,7 @@ pub(in crate::plan) fn turn(
         (Phase::Trust, Some(new)) if is_known(new) => Ok(RotationChange::default()),
         (Phase::Trust, Some(new)) => {
             let keys = pair.public_keys.iter().chain([&new.public]);
-            Ok(of(
-                pair,
-                vec![public(pair, keys, "verifies with both keys")],
-            ))
+            Ok(trusting(pair, keys, "verifies with both keys"))
         },
         (Phase::Sign, Some(new)) if !is_known(new) => refuse(
             "cannot be replaced yet, because the API server does not trust the new key",
@@ -60,25 +58,21 @@ pub(in crate::plan) fn turn(
             let carried = Source::Carried(private.clone());
             let part = (Slot::Key, carried);
             let signs = replacement(&pair.private_path, part, 0o600, "the new key signs");
-            Ok(of(
-                pair,
-                vec![signs, public(pair, keys, "verifies with both keys")],
-            ))
+            let mut change = trusting(pair, keys, "verifies with both keys");
+            change.replacements.insert(0, (pair.id.clone(), signs));
+            Ok(change)
         },
         (Phase::Drop, _) if pair.public_keys.len() == 1 => Ok(RotationChange::default()),
-        (Phase::Drop, Some(new)) if !own(&&new.public) => refuse(
+        (Phase::Drop, _) if new_key.is_some() && new_key != signing => refuse(
             "still signs with the former key",
             "on every control plane first: rescue-kit sa rotate sign --from DIR",
         ),
         (Phase::Drop, _) => {
             let keys = pair.public_keys.iter().filter(own);
-            Ok(of(
+            Ok(trusting(
                 pair,
-                vec![public(
-                    pair,
-                    keys,
-                    "tokens of the former key become invalid",
-                )],
+                keys,
+                "tokens of the former key become invalid",
             ))
         },
         (Phase::Trust | Phase::Sign, None) => refuse(
@@ -88,20 +82,25 @@ pub(in crate::plan) fn turn(
     }
 }
 
-fn public<'a>(
+/// Replaces the file of public keys.
+fn trusting<'a>(
     pair: &KeyPairState,
     keys: impl Iterator<Item = &'a PublicKey>,
     why: &'static str,
-) -> Replacement {
-    let pem: String = keys.map(|key| key.pem.as_str()).collect();
-    let part = (Slot::Whole, Source::Text(pem));
-    replacement(&pair.public_path, part, 0o600, why)
-}
-
-fn of(pair: &KeyPairState, replacements: Vec<Replacement>) -> RotationChange {
-    let replacements = replacements.into_iter();
+) -> RotationChange {
+    let (pem, after) = keys.map(|key| (key.pem.as_str(), key.digest)).unzip();
+    let file = replacement(
+        &pair.public_path,
+        (Slot::Whole, Source::Text(pem)),
+        0o600,
+        why,
+    );
     RotationChange {
-        replacements: replacements.map(|step| (pair.id.clone(), step)).collect(),
+        replacements: vec![(pair.id.clone(), file)],
+        keys: KeyChange {
+            before: pair.trusted_keys(),
+            after,
+        },
         ..RotationChange::default()
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn chains(inventory: &Inventory) -> Html {
 
 /// One tree for each trusted CA certificate. During a rotation a CA has two.
 fn trees(authority: &AuthorityState, inventory: &Inventory) -> Vec<Html> {
-    let Some(Generations { signing, other }) = Generations::of(authority) else {
+    let Some(Generations { signing, other, .. }) = Generations::of(authority) else {
         return vec![Html::text(format!("{}: cannot be read", authority.id))];
     };
     let all = signing.iter().chain(&other);

@@ -186,7 +186,9 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
         facts: Facts::default(),
         objects: BTreeMap::new(),
         owner: None,
+        former_keys: Vec::new(),
         authorities: vec![AuthorityState {
+            new_key: None,
             may_be_planted: false,
             copies: Vec::new(),
             signing: Vec::new(),
@@ -283,6 +285,7 @@ fn plan(before: &Inventory, old: &Cert) -> Plan {
         directories: BTreeMap::new(),
         owners: BTreeMap::new(),
         downtime_seconds: 0,
+        keys: Vec::new(),
         policy: plan::Policy::default(),
         remaining: vec![Remaining {
             consumer: "kubelet".to_owned(),

@@ -73,7 +73,7 @@ pub(crate) struct Copy {
 
 /// Reports the copies as checks. A copy that lacks only the new CA is no failure: a rotation is in progress.
 pub(crate) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
-    let (copies, complete) = all(access, kube, &[]);
+    let (copies, complete) = all(access, kube, &access.inventory.former_keys);
     health.extend(copies.iter().map(check));
     if let Err(error) = complete {
         let why = with_causes(&error);
@@ -85,6 +85,10 @@ fn check(copy: &Copy) -> Check {
     let (subject, by) = (&copy.subject, copy.by);
     match copy.state {
         Copied::Foreign | Copied::Same => Check::new(CheckKind::Copy, subject, None),
+        Copied::Former => {
+            let failure = "still trusts a CA that this node has dropped".to_owned();
+            Check::new(CheckKind::Dropped, subject, Some(failure))
+        },
         Copied::Outdated => {
             let failure = format!("contains a former CA certificate; written by {by}");
             Check::new(CheckKind::Copy, subject, Some(failure))
@@ -207,7 +211,7 @@ fn with_bundle(path: &str, object: &Value, member: &str, anchors: &Anchors) -> O
     each_bundle(&mut below, &mut |data| {
         let certs = decoded(data);
         states.push(anchors.compare(&certs));
-        if matches!(states.last(), Some(Copied::Outdated | Copied::Different)) {
+        if states.last() > Some(&Copied::Same) {
             *data = encoded(&anchors.mended(certs));
         }
     });
