@@ -230,6 +230,7 @@ fn verify(context: &Context, tarball: &Path, signer: Option<&Path>) -> Result<Ex
 fn pack(context: &Context, name: Option<&str>, sign_key: Option<&Path>) -> Result<Exit, Failure> {
     preview::refuse(context, "`audit pack` only rebuilds a tarball")?;
     let target = context.target()?;
+    target.disk.refuse_root_of_user()?;
     let run = open(&target, name)?;
     let key = execution::audit_key(context, sign_key)?;
     let written = audit::write(&run, &target.profile, key.as_ref())?;

@@ -20,7 +20,7 @@ use crate::host::encryption::is_encrypted;
 use crate::observe::Depth;
 use crate::ops::copies;
 use crate::ops::failure::RescueError;
-use crate::ops::origin::{Approval, Kind};
+use crate::ops::origin::{self, Approval, Kind};
 use crate::ops::rescue;
 use crate::ops::restore;
 use crate::ops::target::Target;
@@ -87,11 +87,7 @@ fn create(context: &Context, to: Option<&Path>, args: &CopyArgs) -> Result<Exit,
     } else {
         stdout(&format!("{files} files, {} bytes\n", kept.size));
         for kept in std::iter::once(&kept).chain(&etcd) {
-            stdout(&format!(
-                "{}  {}\n",
-                kept.sha256,
-                quoted(&printable(&kept.path))
-            ));
+            stdout(&kept.sha256.line(&quoted(&printable(&kept.path))));
         }
         for (path, why) in &backup.manifest.left_out {
             stdout(&format!("left out: {}: {why}\n", printable(path)));
@@ -109,11 +105,7 @@ fn list(context: &Context) -> Result<Exit, Failure> {
         stdout("no backups\n");
     } else {
         for kept in backups {
-            stdout(&format!(
-                "{}  {}\n",
-                kept.sha256,
-                quoted(&printable(&kept.path))
-            ));
+            stdout(&kept.sha256.line(&quoted(&printable(&kept.path))));
         }
     }
     Ok(Exit::Done)
@@ -175,16 +167,7 @@ fn restore(
         refuse_directory(archive)?;
         let bytes = restore::read_backup(&path)?;
         // Before the decryption, whose cost the file chooses.
-        if approval
-            .sha256
-            .is_some_and(|typed| typed != Digest::of(&bytes))
-        {
-            return Err(RescueError::Unknown {
-                kind: Kind::Backup,
-                path,
-            }
-            .into());
-        }
+        origin::refuse_other_digest((Kind::Backup, Path::new(&path)), &bytes, approval.sha256)?;
         let passphrase_file = keeping.copies.passphrase_file.as_deref();
         let plain = secret::decrypted(context, archive, bytes.clone(), identity, passphrase_file)?;
         (
@@ -201,7 +184,7 @@ fn restore(
     restore::refuse_other(&inventory, &backup, &path, approval.sha256)?;
     if let Some(bytes) = &bytes {
         let approval = config::approval(approval, archive)?;
-        refuse_to_decrypt_for_copy(&target, (archive, bytes), &backup, &approval)?;
+        refuse_keys_of_other_node(&target, (archive, bytes), &backup, &approval)?;
         let file = (Path::new(&path), bytes.as_slice());
         context.approved_by(restore::approver(
             &target, &inventory, &backup, file, &approval,
@@ -251,8 +234,9 @@ fn refuse_unsafe_copy(directory: &Path) -> Result<(), Failure> {
     }
 }
 
-/// A copied tree can claim that it made the encrypted backup of another node, and would get the keys in it.
-fn refuse_to_decrypt_for_copy(
+/// A copied tree can claim that it made the encrypted backup of another node, and would get the keys in it. It cannot if the
+/// state directory is outside of it.
+fn refuse_keys_of_other_node(
     target: &Target,
     (archive, bytes): (&Path, &[u8]),
     backup: &Backup,

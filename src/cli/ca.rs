@@ -222,9 +222,7 @@ fn report_new(context: &Context, made: &[Made]) -> Exit {
         }
     }
     if !context.json() {
-        let lines = sums
-            .iter()
-            .map(|(name, digest)| format!("{digest}  {name}\n"));
+        let lines = sums.iter().map(|(name, digest)| digest.line(name));
         let digest = Digest::of(lines.collect::<String>().as_bytes());
         let patterns: Vec<String> = patterns.into_iter().collect();
         stdout(&format!(

@@ -21,7 +21,13 @@ pub(super) fn handover(context: &Context, arguments: &Handover) -> Result<Exit, 
         binary: unquoted("--binary", &arguments.binary)?,
         textfiles: unquoted("--textfiles", &arguments.textfiles)?,
     };
-    let (inventory, cluster) = look(&context.target()?)?;
+    let target = context.target()?;
+    if arguments.out.is_some() && target.disk.is_live() {
+        // The units start it as root.
+        target.disk.refuse_others(Path::new(&settings.binary))?;
+        config::refuse_foreign_place(Path::new(&settings.binary))?;
+    }
+    let (inventory, cluster) = look(&target)?;
     let parts = parts(&arguments.only, &cluster)?;
     let made = match &arguments.out {
         Some(out) => write_files(context, out, &files(&cluster, &settings, &parts))?,

@@ -1,6 +1,7 @@
 //! Does the same work for many items on all cores.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 
 /// Calls `work` for each item, with `per_core` threads a core; more than one helps where the work waits for the file system.
@@ -28,7 +29,7 @@ pub fn each<'a, T: Sync, R: Send, E: Send>(
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let mut done = thread::scope(|scope| {
         let others: Vec<_> = (1..(cores * per_core).min(items.len()))
-            .map(|_| scope.spawn(worker))
+            .map_while(|_| thread::Builder::new().spawn_scoped(scope, worker).ok())
             .collect();
         let mut done = worker();
         for other in others {
@@ -41,10 +42,14 @@ pub fn each<'a, T: Sync, R: Send, E: Send>(
     done.into_iter().map(|(_, result)| result).collect()
 }
 
-/// Calls two functions at the same time.
-pub fn both<A, B: Send>(first: impl FnOnce() -> A, second: impl FnOnce() -> B + Send) -> (A, B) {
+/// Calls two functions at the same time; one after the other if no thread can start.
+pub fn both<A, B: Send>(first: impl FnOnce() -> A, second: impl FnMut() -> B + Send) -> (A, B) {
+    let second = Mutex::new(second);
+    let second = || second.lock().unwrap_or_else(PoisonError::into_inner)();
     thread::scope(|scope| {
-        let second = scope.spawn(second);
+        let Ok(second) = thread::Builder::new().spawn_scoped(scope, second) else {
+            return (first(), second());
+        };
         (
             first(),
             second

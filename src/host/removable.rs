@@ -9,6 +9,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FileType, StatVfsMountFlags, major, minor, statvfs};
 
+/// The disks by their numbers.
+const DISKS: &str = "/sys/dev/block";
+
+/// `BTRFS_SUPER_MAGIC` of `linux/magic.h`.
+const BTRFS: i64 = 0x9123_683e;
+
 /// A mounted removable disk.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Stick {
@@ -38,32 +44,56 @@ pub enum Medium {
     /// It shows the same owner for all files.
     Share,
     Stick,
+    /// A disk of this machine that stores no owners and modes, such as FAT.
+    Unowned,
+    /// Another disk than that of `/`, while `/proc` or `/sys` is not mounted, as in a bare chroot.
+    Unknown,
 }
 
 impl Medium {
     /// The medium of an open file, directory or link; `None` for a disk of this machine.
-    ///
-    /// The mount is known by its id: the maker of a stick can choose its mount point by the label, and btrfs has several device numbers.
     pub fn of(file: BorrowedFd<'_>) -> Option<Self> {
-        let about = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;
-        let id = about
-            .lines()
-            .find_map(|line| line.strip_prefix("mnt_id:"))?;
-        let table = mount_table();
-        let line = table
-            .lines()
-            .find(|line| line.split(' ').next() == Some(id.trim()))?;
-        let mount = mounted(line).next()?;
+        let unknown = || is_on_further_disk(file).then_some(Self::Unknown);
+        let Some(mount) = mount_of(file) else {
+            return unknown();
+        };
         if mount.is_share() {
             Some(Self::Share)
+        } else if !Path::new(DISKS).exists() {
+            unknown()
         } else if !is_removable(&mount.device) {
-            None
+            let unowned = ["exfat", "fuseblk", "msdos", "ntfs", "ntfs3", "vfat"];
+            unowned
+                .contains(&mount.kind.as_str())
+                .then_some(Self::Unowned)
         } else if is_stick(&mount.device) {
             Some(Self::Stick)
         } else {
             Some(Self::Image)
         }
     }
+}
+
+/// The mount is known by its id: the maker of a stick can choose its mount point by the label, and btrfs has several device numbers.
+fn mount_of(file: BorrowedFd<'_>) -> Option<Mount> {
+    let about = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;
+    let id = about
+        .lines()
+        .find_map(|line| line.strip_prefix("mnt_id:"))?;
+    let table = mount_table();
+    let line = table
+        .lines()
+        .find(|line| line.split(' ').next() == Some(id.trim()))?;
+    mounted(line).next()
+}
+
+/// Whether a file is on a disk, but not on that of `/`.
+fn is_on_further_disk(file: BorrowedFd<'_>) -> bool {
+    let (Ok(stat), Ok(root)) = (rustix::fs::fstat(file), rustix::fs::stat("/")) else {
+        return true;
+    };
+    let is_btrfs = || rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == BTRFS);
+    stat.st_dev != root.st_dev && (major(stat.st_dev) != 0 || is_btrfs())
 }
 
 /// The text of `/proc/self/mountinfo`, in which mount points need not be UTF-8. Empty if the host does not show it.
@@ -156,7 +186,7 @@ fn is_removable(device: &str) -> bool {
 
 /// The directory of a device in sysfs.
 fn entry_of(device: &str) -> Option<PathBuf> {
-    fs::canonicalize(Path::new("/sys/dev/block").join(device)).ok()
+    fs::canonicalize(Path::new(DISKS).join(device)).ok()
 }
 
 /// Whether a disk is the one from which this machine booted: some boot from an SD card.

@@ -43,6 +43,9 @@ fn messages(log: &str) -> Vec<String> {
     all
 }
 
+/// journald cuts a message after 48 KiB without a mark, and removes blanks at the cut (`journald.conf(5)`, `LineMax=`).
+const NEAR_LINE_MAX: usize = 32 << 10;
+
 /// Removes `2026-12-17T11:41:33.123456789Z stderr F ` (kubernetes/kubernetes, `pkg/kubelet/kuberuntime/logs`). Also returns whether the
 /// message goes on in the next line.
 fn without_runtime_prefix(line: &str) -> (&str, bool) {
@@ -51,7 +54,7 @@ fn without_runtime_prefix(line: &str) -> (&str, bool) {
         (Some(_), Some("stdout" | "stderr"), Some(mark @ ("F" | "P")), Some(rest)) => {
             (rest, mark == "P")
         },
-        _ => (line, false),
+        _ => (line, line.len() > NEAR_LINE_MAX),
     }
 }
 
@@ -142,6 +145,14 @@ fn unquoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_rest_of_a_line_that_journald_cut_is_no_message() {
+        assert_eq!(
+            last_error(&format!("{}\npanic: chosen", "x".repeat(48 << 10))),
+            None
+        );
+    }
 
     #[test]
     fn what_a_client_sent_to_etcd_is_not_its_last_error() {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use crate::host::fs::rights::NO_FILE;
 use crate::host::fs::{Rights, StoreError};
 use crate::node::inventory::{Found, FoundKind};
 use crate::node::kubeconfig::{Kubeconfig, Material};
@@ -37,6 +38,27 @@ struct Bounds {
     bytes: u64,
     /// A user can put a link to any file here, so files are read with the user's rights, and what cannot be read is left out.
     is_of_user: bool,
+    /// The owner of the layout, who counts as root.
+    root: u32,
+}
+
+impl Bounds {
+    fn of_user(root: u32) -> Self {
+        Self {
+            left: MOST,
+            certs: MOST_CERTS,
+            reported: MOST_REPORTED,
+            bytes: MOST_BYTES,
+            is_of_user: true,
+            root,
+        }
+    }
+
+    /// The bounds for a file or directory of a user among those of root.
+    fn narrowed(&self, reader: &Reader, path: &Path) -> Result<Option<Self>, StoreError> {
+        let begins = !self.is_of_user && reader.rights_at(path, self.root)?.are_of_user();
+        Ok(begins.then(|| Self::of_user(self.root)))
+    }
 }
 
 /// Searches the profile's directories; sorted by path.
@@ -54,13 +76,7 @@ pub(super) fn search(
             // A service such as etcd may have the certificates of hundreds of nodes beside its own.
             let is_of_layout = || owned.iter().any(|path| path.starts_with(&dir));
             let mut bounds = if rights.are_of_user() || rights != Rights::Own && !is_of_layout() {
-                Bounds {
-                    left: MOST,
-                    certs: MOST_CERTS,
-                    reported: MOST_REPORTED,
-                    bytes: MOST_BYTES,
-                    is_of_user: true,
-                }
+                Bounds::of_user(root)
             } else {
                 Bounds {
                     left: usize::MAX,
@@ -68,6 +84,7 @@ pub(super) fn search(
                     reported: usize::MAX,
                     bytes: u64::MAX,
                     is_of_user: false,
+                    root,
                 }
             };
             search_below(reader, (&dir, DEPTH), &owned, &mut bounds, &mut found)?;
@@ -94,22 +111,35 @@ fn search_below(
         match kind {
             // kubectl's discovery cache has thousands of files.
             Kind::Directory if depth > 0 && name != "cache" => {
+                // Who can add a file counts, also in a sticky directory.
+                let mut narrowed = bounds.narrowed(reader, &path.join(NO_FILE))?;
+                let bounds = narrowed.as_mut().unwrap_or(bounds);
                 search_below(reader, (&path, depth - 1), owned, bounds, found)?;
             },
-            Kind::File if !owned.contains(path.as_path()) => match classify(reader, path, bounds) {
-                Err(_) if bounds.is_of_user => {},
-                classified => {
-                    let classified = classified?.filter(|one| weight(one) <= bounds.reported);
-                    bounds.reported -= classified.as_ref().map_or(0, weight);
-                    let chain = classified.iter().filter_map(|one| one.chain.present());
-                    bounds.certs -= chain.map(Vec::len).sum::<usize>().min(bounds.certs);
-                    found.extend(classified);
-                },
+            Kind::File if !owned.contains(path.as_path()) => {
+                let mut narrowed = bounds.narrowed(reader, &path)?;
+                found.extend(within(reader, path, narrowed.as_mut().unwrap_or(bounds))?);
             },
             _ => {},
         }
     }
     Ok(())
+}
+
+/// The certificates of a file, as far as the bounds have room for them.
+fn within(
+    reader: &Reader,
+    path: PathBuf,
+    bounds: &mut Bounds,
+) -> Result<Option<Found>, StoreError> {
+    let classified = match classify(reader, path, bounds) {
+        Err(_) if bounds.is_of_user => None,
+        classified => classified?.filter(|one| weight(one) <= bounds.reported),
+    };
+    bounds.reported -= classified.as_ref().map_or(0, weight);
+    let chain = classified.iter().filter_map(|one| one.chain.present());
+    bounds.certs -= chain.map(Vec::len).sum::<usize>().min(bounds.certs);
+    Ok(classified)
 }
 
 /// The bytes that the owner of a file chooses in a report, which names the path several times for each certificate.

@@ -89,6 +89,9 @@ pub fn record(target: &Target, digest: Digest) {
 
 /// Records that this node made a plan, and no other since.
 pub fn record_plan(target: &Target, digest: Digest) {
+    if target.state.refuse_root_of_user().is_err() {
+        return;
+    }
     let directory = target.state.run_dir(&digests(target), true);
     let written =
         directory.and_then(|directory| directory.write(NEWEST_PLAN, digest.to_string().as_bytes()));
@@ -129,6 +132,19 @@ pub fn is_recorded(target: &Target, digest: Digest) -> Result<bool, StoreError> 
     Ok(known.contains(&digest.to_string()))
 }
 
+/// Refuses a file if the operator means another one, although this node may have made it, or somebody signed it.
+pub fn refuse_other_digest(
+    (kind, path): (Kind, &Path),
+    content: &[u8],
+    typed: Option<Digest>,
+) -> Result<(), RescueError> {
+    if typed.is_some_and(|typed| typed != Digest::of(content)) {
+        let path = path.display().to_string();
+        return Err(RescueError::Unknown { kind, path });
+    }
+    Ok(())
+}
+
 /// Returns why the file at `path` may be used; refuses it if nothing speaks for it. `is_own` says whether this node made it.
 pub fn accept(
     (kind, path): (Kind, &Path),
@@ -136,12 +152,8 @@ pub fn accept(
     approval: &Approval,
     is_own: impl FnOnce(Digest) -> Result<bool, RescueError>,
 ) -> Result<Origin, RescueError> {
+    refuse_other_digest((kind, path), content, approval.typed)?;
     let path = path.display().to_string();
-    let digest = Digest::of(content);
-    // The operator means another file, perhaps also one that this node made or somebody signed.
-    if approval.typed.is_some_and(|typed| typed != digest) {
-        return Err(RescueError::Unknown { kind, path });
-    }
     if let Some(Signed { allowed, signature }) = &approval.signed {
         let Some(signature) = signature else {
             return Err(RescueError::Unsigned { kind, path });
@@ -151,7 +163,7 @@ pub fn accept(
         return who.map(Origin::Signed).map_err(refused);
     }
     match approval.typed {
-        _ if is_own(digest)? => Ok(Origin::Node),
+        _ if is_own(Digest::of(content))? => Ok(Origin::Node),
         Some(_) => Ok(Origin::Typed),
         None => Err(RescueError::Unknown { kind, path }),
     }

@@ -27,6 +27,11 @@ impl Digest {
         unhex(text)?.try_into().ok().map(Self)
     }
 
+    /// The line that `sha256sum` prints for a file with this digest.
+    pub fn line(&self, name: &str) -> String {
+        format!("{self}  {name}\n")
+    }
+
     pub fn bytes(&self) -> &[u8; 32] {
         &self.0
     }

@@ -428,7 +428,7 @@ fn sums(entries: &[Entry]) -> String {
 }
 
 fn sum(name: &str, bytes: &[u8]) -> String {
-    format!("{}  {name}\n", Digest::of(bytes))
+    Digest::of(bytes).line(name)
 }
 
 fn signatures(run: &Run, sums: &str, key: Option<&AuditKey>) -> Result<Signatures, AuditError> {

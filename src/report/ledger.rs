@@ -112,17 +112,31 @@ pub fn entries(plan: &Plan, log: &[Record]) -> Vec<Entry> {
     entries
 }
 
-/// Returns action, grant and serial number for a record that gives or revokes access. Access that never worked has no entry.
+/// Returns action, grant and serial number for a record that gives or revokes access. A credential that cannot be revoked has an entry
+/// even if its run failed: the user in whose directory it was written may have kept it.
 fn of_grant(body: &Body, log: &[Record]) -> Option<(Action, Grant, String)> {
-    let action = match body {
-        Body::Granted { .. } => Action::Create,
-        Body::Revoked { .. } => Action::Revoke,
+    let granted = || {
+        log.iter().find_map(|record| match &record.body {
+            Body::Granted { serial, .. } => Some(serial.clone()),
+            _ => None,
+        })
+    };
+    let (action, serial) = match body {
+        Body::Granted { .. } => (Action::Create, granted()?),
+        Body::Revoked { .. } => (Action::Revoke, granted()?),
+        Body::Granting { grant, issued }
+            if matches!(grant.kind, Kind::Minted | Kind::User) && granted().is_none() =>
+        {
+            (
+                Action::Create,
+                issued
+                    .first()
+                    .map(|cert| cert.serial.clone())
+                    .unwrap_or_default(),
+            )
+        },
         _ => return None,
     };
-    let serial = log.iter().find_map(|record| match &record.body {
-        Body::Granted { serial, .. } => Some(serial.clone()),
-        _ => None,
-    })?;
     Some((action, journal::grant(log)?, serial))
 }
 

@@ -32,17 +32,20 @@ class AnswersOfNodes(unittest.TestCase):
         with self.assertRaisesRegex(AnsibleActionFail, "negative size"):
             rescue_kit.unpacked(base64.b64encode(archive))
 
-    def test_files_that_overlap_are_refused(self):
-        size = tarfile.TarInfo.create_pax_global_header({"size": "10000"})
-        archive = gzip.compress(size + b"".join(tarfile.TarInfo(name).tobuf() for name in "abc") + bytes(12000))
-        with self.assertRaisesRegex(AnsibleActionFail, "overlap"):
-            rescue_kit.unpacked(base64.b64encode(archive))
+    def test_extended_headers_are_not_read(self):
+        for headers in ({"size": "10000"}, {"GNU.sparse.map": "no number"}, {"path": "other"}):
+            first = tarfile.TarInfo.create_pax_global_header(headers)
+            archive = gzip.compress(first + b"".join(tarfile.TarInfo(name).tobuf() for name in "ab") + bytes(12000))
+            self.assertEqual(rescue_kit.unpacked(base64.b64encode(archive)), {"a": b"", "b": b""})
 
-    def test_countless_global_headers_are_refused(self):
-        headers = tarfile.TarInfo.create_pax_global_header({str(number): "" for number in range(100)})
-        archive = gzip.compress(headers + tarfile.TarInfo("stdout").tobuf() + bytes(1024))
-        with self.assertRaisesRegex(AnsibleActionFail, "too many files or headers"):
-            rescue_kit.unpacked(base64.b64encode(archive))
+    def test_countless_files_are_refused(self):
+        with self.assertRaisesRegex(AnsibleActionFail, "too many files"):
+            rescue_kit.unpacked(base64.b64encode(gzip.compress(tarfile.TarInfo("a").tobuf() * 10_001)))
+
+    def test_facts_override_no_variable_of_another_playbook(self):
+        rescue_kit.refuse_facts({"ansible_facts": {"distribution": "Debian"}})
+        with self.assertRaisesRegex(AnsibleActionFail, "has set the fact rescue_kit_binary"):
+            rescue_kit.refuse_facts({"ansible_facts": {"rescue_kit_binary": "/etc/shadow"}})
 
     def test_links_are_left_out(self):
         self.assertEqual(rescue_kit.unpacked(answer("ln -s /etc/shadow stdout")), {})

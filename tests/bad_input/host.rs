@@ -259,3 +259,55 @@ fn a_user_cannot_make_the_report_too_large_for_ansible() {
         report.len()
     );
 }
+
+#[test]
+fn what_a_user_has_among_the_files_of_root_is_searched_like_his_home() {
+    let node = Node::real("p256", "expired");
+    let script = r#"chmod 755 .; cd etc/kubernetes; mkdir hers; mkdir -m 1777 shared
+        yes "$(cat pki/ca.crt)" | head -n $((400 * $(wc -l <pki/ca.crt))) >hers.crt
+        for name in $(seq 400); do cp pki/ca.crt hers/$name.crt; done; cp hers/* shared; chown -R 1000 hers* shared/*"#;
+    other("sh", &["-ec", script], &node.root).exits(0);
+    let report = node.run(&["inspect", "--output", "json"]).exits(3).stdout;
+    for path in ["/hers.crt", "/hers/", "/shared/"] {
+        let count = report.matches(path).count();
+        assert!((1..400).contains(&count), "{path}: {count}");
+    }
+}
+
+#[test]
+fn a_certificate_whose_kubeconfig_could_not_be_written_is_in_the_ledger() {
+    let node = Node::real("p256", "fresh");
+    fs::create_dir(node.root.with_file_name(".config.new")).unwrap();
+    let out = node.root.with_file_name("config");
+    node.run(&[
+        "kubeconfig",
+        "user",
+        "--client-name",
+        "jane",
+        "--yes",
+        "--out",
+        out.to_str().unwrap(),
+    ])
+    .exits(5);
+    node.run(&["audit", "export", "--format", "csv"])
+        .exits(0)
+        .prints("user:jane,CREATE");
+}
+
+#[test]
+fn no_unit_starts_a_program_of_a_user() {
+    let node = Node::real("p256", "fresh");
+    let out = node.root.with_file_name("units");
+    let words = [
+        "handover",
+        "--profile",
+        "kubeadm",
+        "--binary",
+        "/tmp/of-anybody",
+        "--out",
+        out.to_str().unwrap(),
+    ];
+    crate::harness::run(&words, &[])
+        .exits(5)
+        .says("/tmp/of-anybody can be changed");
+}

@@ -164,11 +164,15 @@ fn root_changes_nothing_in_the_tree_of_a_user() {
         "rollback --yes",
         "runs prune --keep 0 --yes",
         "backup create",
+        "audit pack",
     ] {
         let words: Vec<&str> = command.split(' ').collect();
         crate::means::refused(&node, &words, 5, "user 1000 can change");
     }
     node.run(&["inspect"]).exits(3);
+    let plan = node.root.with_file_name("plan");
+    node.run(&["plan", "--out", plan.to_str().unwrap()]);
+    assert!(plan.exists() && !node.path("/var/lib/rescue-kit").exists());
     lchown(&node.root, Some(0), Some(0)).unwrap();
     lchown(node.path("/etc"), Some(1000), Some(1000)).unwrap();
     crate::means::refused(&node, &["run", "--yes"], 5, "user 1000 can change");

@@ -206,7 +206,11 @@ fn no_plain_copy_is_written_where_every_user_can_read_it() {
         refused 'with -o umask=077' run --all --yes --backup-to fat; [ -z "$(ls -A fat)" ]
         rk ca export --out fat/public
         umount fat; mount.exfat-fuse -o umask=077 "$disk" fat
-        rk run --all --yes --backup-to fat"#;
+        rk run --all --yes --backup-to fat
+        chown 0 fat.img
+        for words in 'ca rotate begin --out fat/new' 'kubeconfig user --client-name jane --out fat/config' "run --state-dir $PWD/fat/state"; do
+            refused 'such as FAT' $words --yes
+        done"#;
     with_stick("ext4", script);
 }
 
@@ -220,5 +224,24 @@ fn the_same_key_in_other_bytes_is_no_rotation() {
 fn the_plan_of_a_rotation_shows_the_fingerprint_of_the_new_ca() {
     let script = r#"rk ca rotate begin --out new --yes; rk ca rotate trust --from new --check >shown
         grep "$(openssl x509 -in new/ca.crt -outform der | sha256sum | cut -c -64)" shown"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_stick_is_not_trusted_where_the_kernel_does_not_show_its_disks() {
+    for (kind, hidden) in [("ext4", "/sys"), ("btrfs", "/proc")] {
+        let script = format!(
+            r#"ln -s "$pki" stick/link; mount -t tmpfs none {hidden}
+            refused 'until /proc and /sys are mounted' ca rotate begin --out stick/new --yes
+            refused 'through a link' ca export --out stick/link/new"#
+        );
+        with_stick(kind, &script);
+    }
+}
+
+#[test]
+fn a_link_on_a_nodes_disk_does_not_choose_the_ca_that_signs() {
+    let script = r#"rk csr generate --all --out requests; mkdir -p disk/etc; ln -s "$pki" disk/etc/pki
+        refused 'leads out of' csr sign requests --profile kubeadm --ca-cert disk/etc/pki/ca.crt --ca-key disk/etc/pki/ca.key"#;
     with_stick("ext4", script);
 }

@@ -52,7 +52,7 @@ MOST_REQUESTS = 1 << 18
 MOST_AUDITS, USUAL_AUDIT = 1 << 24, 1 << 16
 # The time that Ansible needs to show a difference grows with the cube of its size.
 MOST_DIFF = 1 << 15
-MOST_FILES, MOST_HEADERS = 10_000, 20
+MOST_FILES = 10_000
 # The longest message of a node, in characters.
 MOST_SHOWN = 4000
 
@@ -189,6 +189,10 @@ def refuse_facts(variables):
     facts = sorted(set(variables.get("ansible_facts", {})) - {"discovered_interpreter_python"})
     if facts and "rescue_kit_who" in variables:
         raise AnsibleActionFail(f"the node has set the fact {printable(facts[0])}; run the whole playbook, which clears the facts first")
+    # Other playbooks may gather facts.
+    for name in facts:
+        if name.startswith("rescue_kit_") or name in ("groups", "hostvars", "inventory_hostname", "play_hosts"):
+            raise AnsibleActionFail(f"the node has set the fact {printable(name)}, which overrides your variable; look at the node")
 
 
 def short_digest(content):
@@ -243,21 +247,22 @@ def unpacked(text):
         content = packed_files.read(MOST_BYTES + 1)
     if len(content) > MOST_BYTES:
         raise AnsibleActionFail(f"the node's answer is larger than {MOST_BYTES >> 20} MiB")
-    with tarfile.open(fileobj=io.BytesIO(content), mode="r:") as tar:
-        files = {}
-        for count, entry in enumerate(tar):
-            # Python copies global headers into each entry.
-            if count > MOST_FILES or len(entry.pax_headers) > MOST_HEADERS:
-                raise AnsibleActionFail("the node's answer has too many files or headers; look at the node")
-            # Some releases of Python would read such an entry again and again (CVE-2025-8194).
-            if entry.size < 0:
-                raise AnsibleActionFail("the node's answer has a file of negative size")
-            # A sparse file has few bytes in the archive and any number when it is read.
-            if entry.isfile() and not entry.issparse():
-                files[entry.name.removeprefix("./")] = entry
-        if sum(entry.size for entry in files.values()) > len(content):
-            raise AnsibleActionFail("the files in the node's answer overlap; look at the node")
-        return {name: tar.extractfile(entry).read() for name, entry in files.items()}
+    # Header by header: tarfile.open would parse extended ones, of which kilobytes can cost gigabytes. The names are short and need none.
+    files, at = {}, 0
+    for _ in range(MOST_FILES):
+        header, at = content[at:at + tarfile.BLOCKSIZE], at + tarfile.BLOCKSIZE
+        if not any(header):
+            return files
+        try:
+            entry = tarfile.TarInfo.frombuf(header, "utf-8", "replace")
+        except tarfile.HeaderError as error:
+            raise AnsibleActionFail(f"the node's answer is damaged: {error}; look at the node") from error
+        if entry.size < 0:
+            raise AnsibleActionFail("the node's answer has a file of negative size")
+        if entry.type == tarfile.REGTYPE:
+            files[entry.name.removeprefix("./")] = content[at:at + entry.size]
+        at += entry.size + -entry.size % tarfile.BLOCKSIZE
+    raise AnsibleActionFail("the node's answer has too many files; look at the node")
 
 
 def last_line(text):

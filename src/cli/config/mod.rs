@@ -440,6 +440,12 @@ fn foreign(path: &Path) -> Result<Option<String>, StoreError> {
             "{at} is on a share, where the owner that is shown need not be who can change it"
         ),
         Medium::Image | Medium::Stick => format!("{at} is on a removable disk"),
+        Medium::Unowned => format!(
+            "{at} is on a file system such as FAT, which keeps no owner and mode for each file"
+        ),
+        Medium::Unknown => {
+            format!("{at} counts as on a removable disk until /proc and /sys are mounted")
+        },
     }))
 }
 

@@ -1,5 +1,7 @@
 //! Reads the certificate and the key of the CA that signs, and decrypts the key in memory.
 
+use std::path::Path;
+
 use crate::cli::args::Sign;
 use crate::cli::config;
 use crate::cli::context::Context;
@@ -18,6 +20,7 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
         let text = format!("{} {error}", args.ca_cert.display());
         Failure::new(Exit::Refused, text, hint)
     };
+    refuse_link_out_of_tree(&args.ca_key)?;
     let text = config::bounded(&args.ca_cert, 1 << 20)?;
     let certs = Cert::all_from_pem(&text)
         .map_err(|error| unusable(&error, "name the CA's certificate in PEM: --ca-cert FILE"))?;
@@ -47,6 +50,30 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
             "name the certificate and the key of one CA: --ca-cert, --ca-key",
         )
     })
+}
+
+/// In `/mnt/disk/etc/...`, a link of that node could lead to the CA of this machine.
+fn refuse_link_out_of_tree(path: &Path) -> Result<(), Failure> {
+    let (Ok(at), Ok(real)) = (std::path::absolute(path), path.canonicalize()) else {
+        return Ok(());
+    };
+    let tops = at
+        .ancestors()
+        .filter(|part| part.ends_with("etc") || part.ends_with("var"));
+    let mut roots = tops.filter_map(|top| top.parent()?.canonicalize().ok());
+    let Some(root) = roots.find(|root| !real.starts_with(root)) else {
+        return Ok(());
+    };
+    let text = format!(
+        "{} leads out of {} by a link",
+        path.display(),
+        root.display()
+    );
+    Err(Failure::new(
+        Exit::Refused,
+        text,
+        "name the key by a path without that link: --ca-key FILE",
+    ))
 }
 
 fn key(context: &Context, args: &Sign) -> Result<PrivateKey, Failure> {

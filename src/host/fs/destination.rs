@@ -12,7 +12,7 @@ use rustix::fs::{AtFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
-use super::descriptor::{file_type, sync_directory};
+use super::descriptor::{file_type, open_noatime, sync_directory};
 use super::directory::with_full_mode;
 use super::disk::Disk;
 use super::rights::{PROC, Rights};
@@ -177,14 +177,7 @@ pub fn open_confined(path: &Path) -> Result<File, StoreError> {
         retry(|| rustix::fs::open(path, flags, Mode::empty()))
     } else {
         match Disk::open(Path::new("/"))?.entry(&Place::File(absolute(path)?))? {
-            Observed::Present(at) => retry(|| {
-                rustix::fs::openat(
-                    &at.directory,
-                    &at.name,
-                    flags | OFlags::NOFOLLOW,
-                    Mode::empty(),
-                )
-            }),
+            Observed::Present(at) => open_noatime(at.directory.as_fd(), &at.name, OFlags::empty()),
             Observed::Absent => Err(Errno::NOENT),
             Observed::Unknown(why) => {
                 return Err(StoreError::Refused {

@@ -25,7 +25,7 @@ const FUSE: i64 = 0x6573_5546;
 pub const PROC: i64 = 0x9fa0;
 
 /// The name of a file that does not exist.
-const NO_FILE: &str = ".rescue-kit.none";
+pub const NO_FILE: &str = ".rescue-kit.none";
 
 /// The account `nobody`.
 pub const NOBODY: u32 = 65534;

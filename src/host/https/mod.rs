@@ -162,8 +162,15 @@ impl Client {
         let mut tls = ClientConnection::new(Arc::clone(&self.config), self.name.clone())
             .map_err(|error| failed(&error))?;
         let mut wire = Wire::open(at, self.timeout)?;
-        tls::complete_handshake(&mut tls, &mut wire)
-            .map_err(|error| self.explain(&wire, error, false))?;
+        tls::complete_handshake(&mut tls, &mut wire).map_err(|error| {
+            match tls::rustls_error(&error) {
+                // Whoever listens at the port can send an alert.
+                Some(Error::AlertReceived(_)) if tls.peer_certificates().is_none() => {
+                    HttpsError::Tls(wire.explain(error))
+                },
+                _ => self.explain(&wire, error, false),
+            }
+        })?;
         if is_long {
             wire.expect_long_answer();
         }

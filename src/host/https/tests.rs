@@ -358,3 +358,17 @@ fn distinguishes_dead_slow_and_plain_http_servers() {
         "{error}"
     );
 }
+
+#[test]
+fn an_alert_of_a_server_without_a_certificate_says_nothing_about_the_client() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let at = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        // The fatal alert `certificate_expired`.
+        stream.write_all(&[21, 3, 3, 0, 2, 2, 45]).unwrap();
+        io::copy(&mut stream, &mut io::sink())
+    });
+    let error = get(&client(at, "node-1", &[&authority("root", VALID)], None)).unwrap_err();
+    assert!(matches!(error, HttpsError::Tls(_)), "{error}");
+}

@@ -265,7 +265,10 @@ fn endpoint(login: &Login) -> Result<Endpoint, ClientError> {
         _ => (authority, 443),
     };
     let name = host.trim_matches(['[', ']']).to_owned();
-    let ip = name.parse().ok().or_else(|| known(login.disk, &name));
+    let ip = name
+        .parse()
+        .ok()
+        .or_else(|| host_address(login.disk, &name));
     let ip = ip.ok_or_else(|| ClientError::NotResolved(name.clone()))?;
     Ok(Endpoint {
         at: SocketAddr::new(ip, port),
@@ -274,7 +277,7 @@ fn endpoint(login: &Login) -> Result<Endpoint, ClientError> {
 }
 
 /// Looks up a name in `/etc/hosts`.
-fn known(disk: &Disk, name: &str) -> Option<IpAddr> {
+pub fn host_address(disk: &Disk, name: &str) -> Option<IpAddr> {
     let text = read(disk, Path::new(HOSTS)).ok()?;
     let text = String::from_utf8_lossy(&text);
     let line = |line: &str| {

@@ -23,7 +23,7 @@ use crate::pki::pem::PemError;
 use crate::pki::san::San;
 
 pub use error::ClientError;
-pub use login::Login;
+pub use login::{Login, host_address};
 
 /// The default sockets of containerd, CRI-O and cri-dockerd.
 const SOCKETS: [&str; 3] = [

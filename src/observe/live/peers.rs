@@ -3,10 +3,11 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use crate::host::fs::Disk;
 use crate::host::tls;
 use crate::node::live_state::{Member, Outcome};
 use crate::node::profile::Role;
-use crate::observe::clients::{Access, with_causes};
+use crate::observe::clients::{Access, host_address, with_causes};
 use crate::pki::cert::Cert;
 use crate::pki::crypto;
 use crate::pki::san::San;
@@ -21,10 +22,10 @@ pub(crate) fn look(access: &Access, now: Utc) -> Vec<Member> {
     let anchors = anchors(access);
     std::thread::scope(|scope| {
         for member in members.iter_mut().filter(|member| !member.here) {
-            let anchors = &anchors;
+            let (anchors, disk) = (&anchors, access.disk);
             scope.spawn(move || {
                 member.state = match member.peer {
-                    Some(at) => state(at, anchors, now),
+                    Some(at) => state(at, disk, anchors, now),
                     None => Outcome::Unchecked("has no address that is known".to_owned()),
                 };
             });
@@ -39,7 +40,7 @@ fn members(access: &Access) -> Vec<Member> {
     let told = from_peer_port(access).or_else(|| from_manifest(access));
     let told = told.unwrap_or_default();
     let is_own = |urls: &[String]| {
-        let peer = urls.iter().find_map(|url| address(url));
+        let peer = urls.iter().find_map(|url| resolved(access.disk, url));
         peer.is_some_and(|at| own.contains(&at.ip()))
     };
     // After this node's address changed, etcd still lists its member at the old one: compare names instead.
@@ -48,7 +49,7 @@ fn members(access: &Access) -> Vec<Member> {
     let is_named = |name: &str| moved && own_name.is_some_and(|fact| fact.value == name);
     told.into_iter()
         .map(|told| {
-            let peer = told.urls.iter().find_map(|url| address(url));
+            let peer = told.urls.iter().find_map(|url| resolved(access.disk, url));
             let here = is_own(&told.urls) || is_named(&told.name);
             Member {
                 name: told.name_or_address(),
@@ -123,7 +124,7 @@ fn own_addresses(access: &Access) -> Vec<IpAddr> {
     let own = facts.all("fact:addresses").iter();
     let own = own.filter_map(|fact| fact.value.parse().ok());
     let told = facts.all("flag:etcd:initial-advertise-peer-urls").iter();
-    own.chain(told.filter_map(|fact| Some(address(&fact.value)?.ip())))
+    own.chain(told.filter_map(|fact| Some(resolved(access.disk, &fact.value)?.ip())))
         .collect()
 }
 
@@ -131,6 +132,21 @@ fn own_addresses(access: &Access) -> Vec<IpAddr> {
 fn address(url: &str) -> Option<SocketAddr> {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     rest.trim_end_matches('/').parse().ok()
+}
+
+/// The same, also for a name in `/etc/hosts`.
+fn resolved(disk: &Disk, url: &str) -> Option<SocketAddr> {
+    address(url).or_else(|| {
+        let (name, port) = url
+            .split_once("://")?
+            .1
+            .trim_end_matches('/')
+            .split_once(':')?;
+        Some(SocketAddr::new(
+            host_address(disk, name)?,
+            port.parse().ok()?,
+        ))
+    })
 }
 
 fn anchors(access: &Access) -> Vec<Cert> {
@@ -143,7 +159,7 @@ fn anchors(access: &Access) -> Vec<Cert> {
         .unwrap_or_default()
 }
 
-fn state(at: SocketAddr, anchors: &[Cert], now: Utc) -> Outcome {
+fn state(at: SocketAddr, disk: &Disk, anchors: &[Cert], now: Utc) -> Outcome {
     let chain = match tls::served(at, None, TIMEOUT) {
         Ok(chain) => chain,
         Err(error) => return Outcome::Fail(format!("does not answer: {}", with_causes(&error))),
@@ -161,7 +177,11 @@ fn state(at: SocketAddr, anchors: &[Cert], now: Utc) -> Outcome {
         return Outcome::Fail(format!("serves a certificate at {at} that {flaw}"));
     }
     // etcd checks this, too. A user of that machine could forward the port to another member.
-    if !leaf.sans.contains(&San::Ip(at.ip())) {
+    let is_its = |name: &San| match name {
+        San::Dns(name) => name.starts_with("*.") || host_address(disk, name) == Some(at.ip()),
+        other => *other == San::Ip(at.ip()),
+    };
+    if !leaf.sans.iter().any(is_its) {
         return Outcome::Fail(format!("serves a certificate for other addresses at {at}"));
     }
     if leaf.not_after < now {
@@ -176,6 +196,19 @@ fn state(at: SocketAddr, anchors: &[Cert], now: Utc) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_with_a_host_name_is_found_in_etc_hosts() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join("etc")).unwrap();
+        std::fs::write(root.path().join("etc/hosts"), "10.0.0.2 cp2.example cp2\n").unwrap();
+        let disk = Disk::open(root.path()).unwrap();
+        assert_eq!(
+            resolved(&disk, "https://cp2:2380"),
+            "10.0.0.2:2380".parse().ok()
+        );
+        assert_eq!(resolved(&disk, "https://cp3:2380"), None);
+    }
 
     #[test]
     fn a_learner_that_has_not_joined_is_called_by_its_address() {

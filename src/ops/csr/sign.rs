@@ -77,8 +77,8 @@ struct Folder<'a> {
     manifest: Manifest,
     /// The node that it must be from, if the operator named one.
     node: Option<&'a str>,
-    /// The ids in the manifest that mean this CA.
-    ours: BTreeSet<String>,
+    /// The ids in the manifest that mean this CA, each with the node's certificates for its key.
+    ours: BTreeMap<String, Vec<Cert>>,
 }
 
 impl Signing<'_> {
@@ -211,11 +211,11 @@ impl Signing<'_> {
             return refuse("does not have the given digest", DO_NOT);
         }
         let asked = manifest.authorities.iter();
-        let ours = asked.filter(|(_, asked)| self.is(asked));
+        let ours = asked.filter_map(|(id, asked)| Some((id.clone(), self.nodes_copies(asked)?)));
         Ok(Some(Ok(Folder {
             name,
             names: files.names()?.into_iter().collect(),
-            ours: ours.map(|(id, _)| id.clone()).collect(),
+            ours: ours.collect(),
             files,
             manifest,
             node,
@@ -262,7 +262,7 @@ impl Signing<'_> {
             let file = entry.request_file();
             Box::new(Row::refused(folder.name, &file, why, hint))
         };
-        if !folder.ours.contains(&entry.signer) || self.is_of_other_ca(entry) {
+        if !folder.ours.contains_key(&entry.signer) || self.is_of_other_ca(entry) {
             return Err(Box::new(Row::of(folder.name, entry, State::Elsewhere)));
         }
         if self.differs_from_nodes_copy(folder, entry) {
@@ -443,28 +443,20 @@ impl Signing<'_> {
     /// Whether the CA's certificate here, which may have come on the stick, would spoil or shorten the new one.
     fn differs_from_nodes_copy(&self, folder: &Folder, entry: &Entry) -> bool {
         let own = &self.authority.cert;
-        let known = folder
-            .manifest
-            .authorities
-            .get(&entry.signer)
-            .into_iter()
-            .flatten();
-        let others = known
-            .filter(|known| known.sha256 != own.sha256())
-            .filter_map(Issuer::cert);
+        let mut copies = folder.ours.get(&entry.signer).into_iter().flatten();
         let is_cut = matches!(self.end(entry).1, Some(Cap::Authority));
-        others
-            .filter(|ca| ca.spki == own.spki)
-            .any(|ca| ca.ski != own.ski || is_cut && ca.not_after > own.not_after)
+        copies.any(|ca| ca.ski != own.ski || is_cut && ca.not_after > own.not_after)
     }
 
-    /// Whether this CA, or a CA above it, is the one that a manifest names.
-    fn is(&self, asked: &[Issuer]) -> bool {
+    /// The certificates for this CA's key among those that a manifest names; `None` unless they mean this CA, or a CA above it.
+    fn nodes_copies(&self, asked: &[Issuer]) -> Option<Vec<Cert>> {
         let own = &self.authority.cert;
         let asked: Vec<Cert> = asked.iter().filter_map(Issuer::cert).collect();
         let same = |cert: &Cert| cert.subject == own.subject && cert.spki == own.spki;
         let signed = |cert: &Cert, issuer: &Cert| crypto::verify(cert, issuer).is_ok();
-        asked.iter().any(same) || chain::way(own, &self.authority.chain, &asked, &signed).is_ok()
+        let is_ours = asked.iter().any(same)
+            || chain::way(own, &self.authority.chain, &asked, &signed).is_ok();
+        is_ours.then(|| asked.into_iter().filter(|ca| ca.spki == own.spki).collect())
     }
 }
 

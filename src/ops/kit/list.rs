@@ -61,7 +61,7 @@ impl List {
 }
 
 pub(super) fn text(files: &[File]) -> String {
-    let line = |file: &File| format!("{}  {}\n", file.sha256, file.name);
+    let line = |file: &File| file.sha256.line(&file.name);
     files.iter().map(line).collect()
 }
 

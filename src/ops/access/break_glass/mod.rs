@@ -18,7 +18,7 @@ use crate::host::fs::{Disk, Rights};
 use crate::host::kube::Kube;
 use crate::node::inventory::Inventory;
 use crate::node::template::kubeconfig::{Credential, NewKubeconfig};
-use crate::node::temporary_access::Grant;
+use crate::node::temporary_access::{Grant, Kind};
 use crate::observe::Depth;
 use crate::observe::clients::{Access, Login, with_causes};
 use crate::ops::access::certify;
@@ -305,6 +305,12 @@ fn roll_back(
 ) -> AccessError {
     let run_name = || name.to_owned();
     let why = with_causes(&error);
+    if draft.grant.kind == Kind::Minted && matches!(error, GrantError::File(_)) {
+        return AccessError::Stuck {
+            run: run_name(),
+            why: format!("{why}; the owner of that directory may have the token"),
+        };
+    }
     let mut undo = || {
         run.append(Body::Resume {
             goal: Direction::Back,
