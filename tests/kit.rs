@@ -172,7 +172,7 @@ fn the_commands_in_contents_txt_work_with_the_files_of_the_kit() {
     let mut lines = readme.lines().chain(list.lines());
     assert!(lines.all(|line| line.chars().count() <= 80));
     let commands = commands(&list, "Is it whole");
-    assert_eq!(commands.len(), 4, "{commands:?}");
+    assert_eq!(commands.len(), 5, "{commands:?}");
     for command in commands {
         let command = command.replace("rescue-kit kit", &format!("{BINARY} kit"));
         let command = command.replace("~/stick-key.pub", "signer.pub");

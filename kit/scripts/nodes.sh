@@ -1,6 +1,7 @@
 #!/bin/sh
 # Rescues control planes as root through ssh, one after another, dead ones first, and stops at the first that fails. Then verifies
-# all of them. Copies the audits of all their runs to audits/HOST/RUN.tar.gz.
+# all of them. Copies the audits of all their runs to audits/HOST/RUN.tar.gz. Logs in with keys only: a node could ask for the
+# password of another one.
 #
 # usage: sh scripts/nodes.sh OPERATOR TICKET HOST...
 #
@@ -31,7 +32,7 @@ on() {
 	shift
 	for word; do line="$line '$(printf %s "$word" | sed "s/'/'\\\\''/g")'"; done
 	{
-		{ ssh -o ServerAliveInterval=10 -o KbdInteractiveAuthentication=no "root@$host" "$line" 2>&1 >&3 3>&- && echo 0 >"$ended" || echo $? >"$ended"; } | plain >&2
+		{ ssh -o ServerAliveInterval=10 -o PreferredAuthentications=publickey "root@$host" "$line" 2>&1 >&3 3>&- && echo 0 >"$ended" || echo $? >"$ended"; } | plain >&2
 	} 3>&1
 	return "$(cat "$ended")"
 }
@@ -64,7 +65,7 @@ fetch_audits() {
 	mkdir -p "audits/$1"
 	on "$1" sh -c 'for run in "${RESCUE_KIT_ROOT:-}"/var/lib/rescue-kit/runs/*/audit.tar.gz; do [ ! -e "$run" ] || echo "$run"; done' |
 		while read -r audit; do
-			run=$(basename "$(dirname "$audit")")
+			run=${audit%/*} && run=${run##*/}
 			# The node chooses the name, and other programs could take it for an option.
 			case $run in '' | -* | *[!A-Za-z0-9-]*) continue ;; esac
 			on "$1" cat "$audit" </dev/null >"$work/audit"

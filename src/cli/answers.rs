@@ -8,17 +8,10 @@ use crate::cli::error::Failure;
 use crate::cli::{context, examples};
 use crate::node::profile::nearest;
 
-/// Flags by which the operator agrees to a change, to a plan or backup that somebody could have changed, or to who gets the keys of CAs.
-const CONSENT: [&str; 8] = [
-    "allowed-signers",
-    "encrypt-to",
-    "key-is-lost",
-    "passphrase-file",
-    "plain-copy",
-    "sha256",
-    "state-dir",
-    "yes",
-];
+/// The flags that describe a rescue. The file travels between nodes, so it gives no consent, and names no key, credential or signer.
+const ALLOWED: &str = "all approve-serving backup-etcd backup-to ca ca-from ca-validity check cold-start color deadline despite-peers diff \
+    hold-controllers key key-algorithm max-validity no-input now only operator output profile progress quiet reason renew-before restart \
+    root san skip template ticket validity";
 
 /// Returns the command-line definition with the answers as default values.
 pub(super) fn apply(words: &[OsString]) -> Result<clap::Command, Failure> {
@@ -45,7 +38,7 @@ pub(super) fn defaults(text: &str) -> Result<clap::Command, String> {
             };
             return Err(why);
         }
-        if CONSENT.contains(&flag.as_str()) {
+        if ALLOWED.split(' ').all(|allowed| allowed != flag) {
             let why =
                 format!("has the key `{key}`, but consent belongs on the command line: --{flag}");
             return Err(why);

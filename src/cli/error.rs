@@ -133,7 +133,8 @@ impl EndsProgram for TargetError {
             ),
             Self::Profile { .. } => Ending::refused("rescue-kit profile validate FILE"),
             Self::Login { .. } => {
-                Ending::refused("check it: kubectl --kubeconfig FILE auth whoami")
+                // Not with kubectl, which would start the programs that the file names.
+                Ending::refused("read it: cat -v FILE")
             },
             Self::Tenants {
                 is_cluster: true, ..
@@ -294,7 +295,7 @@ impl EndsProgram for RescueError {
             Self::Copy {
                 source: CopyError::Readable,
                 ..
-            } => Ending::refused("mount it again with -o umask=077, or: --encrypt-to passphrase"),
+            } => Ending::refused("mount FAT with -o umask=077,uid=0, or: --encrypt-to passphrase"),
             Self::Store(error) => error.ending(),
             Self::Run(error) => error.ending(),
             Self::Refused(refusals) => Ending::for_reasons(refusals),

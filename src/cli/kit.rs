@@ -234,6 +234,10 @@ fn report(directory: &Path, verified: &Verified) -> String {
     {
         lines.push(format!("other files: {more} more"));
     }
+    // Other files can push the faults off the screen.
+    if !verified.intact {
+        lines.push("do NOT use this kit".to_owned());
+    }
     lines.push(String::new());
     lines.join("\n")
 }

@@ -84,6 +84,13 @@ pub fn main(words: &[std::ffi::OsString]) -> u8 {
 }
 
 fn parse(words: &[std::ffi::OsString]) -> Result<Arguments, Failure> {
+    // Journals and JSON hold paths as text.
+    if let Some(word) = words.iter().skip(1).find(|word| word.to_str().is_none()) {
+        return Err(Failure::usage(
+            format!("`{}` is not UTF-8", word.display()),
+            "give it another name",
+        ));
+    }
     let command = answers::apply(words)?;
     let parsed = command
         .try_get_matches_from(words)

@@ -227,6 +227,7 @@ pub(super) fn decrypted(
             "--identity FILE, or --passphrase-file FILE",
         )
     };
+    encryption::check_header(&bytes).map_err(|error| refuse(path, &error))?;
     let keys = match identity {
         _ if encryption::needs_passphrase(&bytes) => {
             Keys::with_passphrase(&passphrase(context, passphrase_file, &name)?)

@@ -1,6 +1,6 @@
 //! Encrypts copies that leave the node, in the format of `age` (age-encryption.org/v1), and decrypts them.
 
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::str::FromStr as _;
 
 use age::secrecy::SecretString;
@@ -138,8 +138,9 @@ impl Keys {
     }
 
     /// Returns the decrypted content. A read fails if the content was changed.
-    pub fn decrypt<R: Read>(&self, from: R) -> Result<StreamReader<R>, EncryptionError> {
-        let encrypted = Decryptor::new(from).map_err(|_| EncryptionError::Header)?;
+    pub fn decrypt<R: Read>(&self, from: R) -> Result<StreamReader<BufReader<R>>, EncryptionError> {
+        let encrypted =
+            Decryptor::new_buffered(BufReader::new(from)).map_err(|_| EncryptionError::Header)?;
         let is_passphrase = encrypted.is_scrypt();
         let keys = self.0.iter().map(|key| &**key);
         encrypted.decrypt(keys).map_err(|error| match error {
@@ -155,9 +156,18 @@ pub fn is_encrypted(bytes: &[u8]) -> bool {
     bytes.starts_with(MAGIC)
 }
 
+/// Refuses a header of more than 64 KiB: the time to parse it grows with the square of its length.
+pub fn check_header(bytes: &[u8]) -> Result<(), EncryptionError> {
+    let has_end = bytes
+        .windows(5)
+        .take(64 << 10)
+        .any(|part| part == b"\n--- ");
+    has_end.then_some(()).ok_or(EncryptionError::Header)
+}
+
 /// Whether an encrypted file needs a passphrase, not a key.
 pub fn needs_passphrase(bytes: &[u8]) -> bool {
-    Decryptor::new(bytes).is_ok_and(|encrypted| encrypted.is_scrypt())
+    Decryptor::new_buffered(bytes).is_ok_and(|encrypted| encrypted.is_scrypt())
 }
 
 #[cfg(test)]

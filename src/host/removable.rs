@@ -254,9 +254,12 @@ fn is_removable_entry(entry: &Path) -> bool {
 /// Whether a disk is a file of another user than root. `udisks` mounts such images for everybody who sits at the machine.
 fn is_image_of_user(entry: &Path) -> bool {
     let image = [entry.join("loop"), entry.join("../loop")];
-    let image = image.map(|directory| fs::read(directory.join("backing_file")).ok());
-    let Some(image) = image.into_iter().flatten().next() else {
+    let Some(directory) = image.iter().find(|directory| directory.exists()) else {
         return false;
+    };
+    // Its owner can give it a path that is too long for the kernel to show.
+    let Ok(image) = fs::read(directory.join("backing_file")) else {
+        return true;
     };
     // In a container, the file cannot be found: then it belongs to the host.
     let path = image.strip_suffix(b"\n").unwrap_or(&image);

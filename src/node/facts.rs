@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// The key of sentences about files that flags name, and that their components cannot use.
 pub const UNUSABLE: &str = "unusable";
+/// The key of configuration files that another account can change, and by which it could choose the files that a run replaces.
+pub const CHANGEABLE: &str = "changeable";
 /// The prefix of the numeric user as which a component runs: `user:COMPONENT`.
 pub const USER: &str = "user:";
 

@@ -2,6 +2,9 @@
 
 use std::path::PathBuf;
 
+/// The first id of an ordinary user or group (`login.defs(5)`, `UID_MIN`). Those below belong to the system and its services.
+pub const FIRST_USER: u32 = 1000;
+
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Account {
     pub name: String,

@@ -65,6 +65,7 @@ pub(super) fn from_component(
             flags.extend(static_pod::env_flags(text));
             Ok(flags.into())
         };
+        reader.note_configuration(path, format!("flag:{id}:"));
         from_file(reader, (id, path), read, &none, facts)?;
     }
     // The flags found so far may say where the configuration file is.
@@ -77,6 +78,7 @@ pub(super) fn from_component(
     }
     let mounts = mounts_of(reader, profile, id)?;
     for path in files {
+        reader.note_configuration(&path, format!("flag:{id}:"));
         from_file(
             reader,
             (id, &path),
@@ -164,6 +166,7 @@ fn from_webhooks(reader: &Reader, profile: &Profile, facts: &mut Facts) -> Resul
         let Observed::Present((_, text)) = reader.glance(&file)? else {
             continue;
         };
+        reader.note_configuration(&file, format!("{WEBHOOK}{server}"));
         for kubeconfig in static_pod::texts_of(&text, "kubeConfigFile") {
             let why = format!("kubeConfigFile in {}", file.display());
             let kubeconfig = mounts.on_host(&kubeconfig);
@@ -174,7 +177,11 @@ fn from_webhooks(reader: &Reader, profile: &Profile, facts: &mut Facts) -> Resul
 }
 
 /// Where a component's files are on the host, if it is a static pod. An unreadable manifest was reported with its flags.
-fn mounts_of(reader: &Reader, profile: &Profile, id: &str) -> Result<Mounts, StoreError> {
+pub(super) fn mounts_of(
+    reader: &Reader,
+    profile: &Profile,
+    id: &str,
+) -> Result<Mounts, StoreError> {
     let component = profile.component.get(id);
     let Some(manifest) = component.and_then(|one| one.manifest.as_ref()) else {
         return Ok(Mounts::default());
@@ -269,6 +276,7 @@ fn from_unit(reader: &Reader, id: &str, unit: &str, facts: &mut Facts) -> Result
         };
         for file in files {
             if let Observed::Present(text) = reader.bytes(&file)? {
+                reader.note_configuration(file, format!("flag:{id}:"));
                 variables.push(text);
             }
         }

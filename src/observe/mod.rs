@@ -27,6 +27,7 @@ use crate::node::location::{Observed, Place};
 use crate::node::profile::{
     Credential, CredentialAt, ETCD_CAS, KeyPair, OneOrMany, Profile, source,
 };
+use crate::node::static_pod::Mounts;
 use crate::node::template;
 use crate::pki::cert::Cert;
 use crate::pki::cert_template::Usage;
@@ -94,7 +95,7 @@ pub fn observe(
         owner: disk.owner_of_layout(&profile.anchor)?,
     };
     let mut authorities = authorities(&reader, writers, profile, &facts)?;
-    let mut credentials = credentials(&reader, profile, &facts)?;
+    let mut credentials = credentials(&reader, writers, profile, &facts)?;
     copies(
         &reader,
         writers,
@@ -131,6 +132,7 @@ pub fn observe(
         id: identity(&reader, &facts, &authorities)?,
     };
     let known = reader.paths();
+    writers.add_changeable(&reader, &known, &mut facts);
     if !disk.is_live() {
         inputs::missing(&reader, &profile.anchor, &known, &mut facts)?;
         inputs::other_cas(&reader, &authorities, &credentials, &mut facts)?;
@@ -410,6 +412,7 @@ fn signing_first(mut chain: Vec<Cert>, key: &Observed<KeyFacts>) -> Vec<Cert> {
 
 fn credentials(
     reader: &Reader,
+    writers: Writers,
     profile: &Profile,
     facts: &Facts,
 ) -> Result<Vec<CredentialState>, StoreError> {
@@ -443,7 +446,7 @@ fn credentials(
             },
             CredentialAt::Kubeconfig { kubeconfig } => {
                 let at = path(source::first(kubeconfig, profile, facts));
-                read_kubeconfig(reader, profile, facts, at, &mut state)?;
+                read_kubeconfig(reader, writers, profile, facts, at, &mut state)?;
             },
         }
         // Without a path, this node does not have the credential.
@@ -481,6 +484,7 @@ fn blank(id: &str, rule: &Credential) -> CredentialState {
 /// Reads a kubeconfig and its current context's credential, embedded or in separate files.
 fn read_kubeconfig(
     reader: &Reader,
+    writers: Writers,
     profile: &Profile,
     facts: &Facts,
     at: PathBuf,
@@ -501,13 +505,29 @@ fn read_kubeconfig(
     let dir = at.parent().unwrap_or_else(|| Path::new("/")).to_path_buf();
     // A webhook's kubeconfig names another server and its CA.
     if !state.signer.is_empty() {
-        state.kubeconfig = Some(kubeconfig_state(reader, &kubeconfig, &at, &dir)?);
+        let may_name = |file: &Path| {
+            let mut cas = profile.authority.values();
+            cas.any(|ca| path(source::first(&ca.at.cert, profile, facts)) == file)
+                || writers.may_name(&at, file)
+        };
+        state.kubeconfig = Some(kubeconfig_state(
+            reader,
+            &kubeconfig,
+            (&at, &dir),
+            may_name,
+        )?);
     }
     match (&kubeconfig.cert, &kubeconfig.key) {
         (Material::File(cert), Material::File(key)) => {
-            let (cert, key) = (dir.join(cert), dir.join(key));
+            let mounts = mounts_for(reader, profile, &state.id)?;
+            let [cert, key] =
+                [cert, key].map(|file| dir.join(mounts.on_host(&file.to_string_lossy())));
             if let Some(to) = owner_of(&cert, profile, facts) {
                 state.placement = Placement::Delegated { kubeconfig: at, to };
+                return Ok(());
+            }
+            if !(writers.may_name(&at, &cert) && writers.may_name(&at, &key)) {
+                state.chain = Observed::Unknown(OF_OTHERS.to_owned());
                 return Ok(());
             }
             state.chain = reader.certs(&cert)?;
@@ -532,6 +552,22 @@ fn read_kubeconfig(
     Ok(())
 }
 
+/// Why a file that a kubeconfig names is not read.
+const OF_OTHERS: &str =
+    "can be changed by another account, and names a file that is not that account's";
+
+/// The mounts of the static pod that reads a credential: the paths in its kubeconfig are those of the container.
+fn mounts_for(reader: &Reader, profile: &Profile, id: &str) -> Result<Mounts, StoreError> {
+    let user = profile
+        .consumer
+        .iter()
+        .find(|one| one.uses.contains_key(id));
+    user.map_or_else(
+        || Ok(Mounts::default()),
+        |user| facts::mounts_of(reader, profile, &user.id),
+    )
+}
+
 fn parsed_kubeconfig(reader: &Reader, at: &Path) -> Result<Observed<Kubeconfig>, StoreError> {
     Ok(match reader.bytes(at)? {
         Observed::Absent => Observed::Absent,
@@ -548,8 +584,8 @@ fn parsed_kubeconfig(reader: &Reader, at: &Path) -> Result<Observed<Kubeconfig>,
 fn kubeconfig_state(
     reader: &Reader,
     kubeconfig: &Kubeconfig,
-    at: &Path,
-    dir: &Path,
+    (at, dir): (&Path, &Path),
+    may_name: impl Fn(&Path) -> bool,
 ) -> Result<KubeconfigState, StoreError> {
     let (ca, ca_file) = match &kubeconfig.ca {
         Material::Absent => (Observed::Absent, None),
@@ -557,6 +593,9 @@ fn kubeconfig_state(
             (Observed::Unknown(FORM.to_owned()), None)
         },
         Material::Embedded(pem) => (reader::parsed_certs(pem), None),
+        Material::File(file) if !may_name(&dir.join(file)) => {
+            (Observed::Unknown(OF_OTHERS.to_owned()), None)
+        },
         Material::File(file) => (reader.certs(&dir.join(file))?, Some(dir.join(file))),
     };
     Ok(KubeconfigState {
@@ -672,6 +711,10 @@ fn find_signer(credential: &mut CredentialState, authorities: &[AuthorityState],
         anchor.is_some()
             && (anchor == key || writers.decides(&authority.cert_path, credential.path()))
     });
+    // The layout does not know the user of such a kubeconfig, and only the key shows that the certificate is its own.
+    let has_subject =
+        matches!(credential.placement, Placement::Pair { .. }) || credential.pairs() == Some(true);
+    let own = own.filter(|_| has_subject && writers.may_choose_ca(credential));
     credential.external = own.is_none();
     credential.signer = match (own, credential.cert()) {
         (Some(authority), _) => authority.id.clone(),

@@ -34,6 +34,8 @@ pub(super) struct Reader<'a> {
     objects: RefCell<BTreeMap<Place, Observed<Version>>>,
     /// The files with PEM blocks that Kubernetes does not read.
     odd: RefCell<BTreeSet<PathBuf>>,
+    /// The configuration files besides manifests and units, each with the prefix of the facts that it can add.
+    pub(super) configurations: RefCell<Vec<(PathBuf, String)>>,
 }
 
 impl<'a> Reader<'a> {
@@ -43,6 +45,7 @@ impl<'a> Reader<'a> {
             known: Arc::clone(known),
             objects: RefCell::default(),
             odd: RefCell::default(),
+            configurations: RefCell::default(),
         }
     }
 
@@ -77,6 +80,10 @@ impl<'a> Reader<'a> {
         };
         self.objects.borrow_mut().insert(at, version);
         Ok(bytes)
+    }
+
+    pub(super) fn note_configuration(&self, path: impl Into<PathBuf>, facts: String) {
+        self.configurations.borrow_mut().push((path.into(), facts));
     }
 
     /// The owner and the digest that a file had when it was read.

@@ -1,10 +1,12 @@
 //! Compares who can change two files. An account such as that of etcd can put any public certificate into its files, so what they contain
 //! must not decide about the files of others.
 
-use std::path::Path;
+use std::path::{Component, Path, PathBuf};
 
 use crate::host::fs::{Disk, Rights};
+use crate::node::facts::{CHANGEABLE, Facts};
 use crate::node::inventory::{AuthorityState, CredentialState};
+use crate::observe::reader::Reader;
 use crate::pki::crypto;
 
 #[derive(Clone, Copy)]
@@ -28,6 +30,46 @@ impl Writers<'_> {
     pub(super) fn decides(self, first: &Path, second: &Path) -> bool {
         self.of(first)
             .is_some_and(|rights| rights == Rights::Own || Some(rights) == self.of(second))
+    }
+
+    /// Whether a run may read and replace a file because this kubeconfig or configuration names it.
+    pub(super) fn may_name(self, naming: &Path, file: &Path) -> bool {
+        let goes_up = file.components().any(|part| part == Component::ParentDir);
+        self.of(naming) == Some(Rights::Own) || !goes_up && self.decides(naming, file)
+    }
+
+    /// Adds the configuration files by which another account can choose one of the `known` files although it cannot change that.
+    pub(super) fn add_changeable(self, reader: &Reader, known: &[PathBuf], facts: &mut Facts) {
+        for (config, prefix) in reader.configurations.take() {
+            let named = facts.iter().filter(|(key, _)| key.starts_with(&prefix));
+            let named = named
+                .flat_map(|(_, values)| values)
+                .map(|fact| PathBuf::from(&fact.value));
+            let used: Vec<PathBuf> = named
+                .filter(|file| file.is_absolute() && known.contains(file))
+                .collect();
+            if !used.is_empty()
+                && self.has_other(&config)
+                && let Some(file) = used.iter().find(|file| !self.may_name(&config, file))
+            {
+                facts.add(
+                    CHANGEABLE,
+                    config.display().to_string(),
+                    file.display().to_string(),
+                );
+            }
+        }
+    }
+
+    /// Whether the files of a credential that only flags name may say which CA renews it. Everybody can copy a certificate, and a user may
+    /// have an expired one with its key.
+    pub(super) fn may_choose_ca(self, leaf: &CredentialState) -> bool {
+        let files = leaf.files().map(<[&Path; 2]>::from).into_iter().flatten();
+        files.chain([leaf.path().as_path()]).all(|file| {
+            self.of(file).is_some_and(|rights| {
+                rights == Rights::Own || !rights.are_of_user() && leaf.pairs() == Some(true)
+            })
+        })
     }
 
     /// Whether a file that holds the certificate of this CA counts as its copy.

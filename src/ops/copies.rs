@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,7 +11,9 @@ use std::time::Duration;
 use crate::apply::backup::{AuthorityKeys, Backup};
 use crate::host::encryption::{EncryptionError, Keys, Readers};
 use crate::host::etcd::EtcdError;
+use crate::host::fs::rights::NOBODY;
 use crate::host::fs::{RunDir, StoreError};
+use crate::host::removable::Medium;
 use crate::node::inventory::Inventory;
 use crate::node::location::Kind;
 use crate::observe::clients::{Access, ClientError};
@@ -272,10 +275,13 @@ fn write_proved(
     Ok((length, stored))
 }
 
-/// FAT ignores the mode of a new file, and is mostly mounted so that every user can read it.
+/// FAT ignores owner and mode of a new file, and is mostly mounted so that users can read it.
 fn refuse_readable(file: &File) -> Result<(), CopyError> {
-    match file.metadata()?.mode() & 0o044 {
-        0 => Ok(()),
+    let meta = file.metadata()?;
+    // NFS gives the files of root to `nobody`.
+    match meta.mode() & 0o044 {
+        _ if Medium::of(file.as_fd()) == Some(Medium::Share) => Err(CopyError::Readable),
+        0 if [rustix::process::geteuid().as_raw(), NOBODY].contains(&meta.uid()) => Ok(()),
         _ => Err(CopyError::Readable),
     }
 }

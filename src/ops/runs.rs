@@ -216,9 +216,21 @@ pub fn summaries(target: &Target) -> Result<Vec<Summary>, StoreError> {
 /// Deletes keys, old files and backups of all runs except the newest `keep` and an unfinished one. Journals and audits stay.
 pub fn prune(target: &Target, keep: usize) -> Result<Vec<String>, RunError> {
     let names = run_names(target)?;
+    // Runs that failed or gave access must not push out those that can be undone.
+    let is_in_force =
+        |run: Run| apply::has_replaced(&run) && journal::end(run.records()) == Some(RunEnd::Done);
+    let in_force = names
+        .iter()
+        .rev()
+        .filter(|name| open_run(target, name).is_ok_and(is_in_force));
+    let kept: Vec<String> = in_force.take(keep).cloned().collect();
     let old = names.len().saturating_sub(keep);
     let mut pruned = Vec::new();
-    for name in names.into_iter().take(old) {
+    for name in names
+        .into_iter()
+        .take(old)
+        .filter(|name| !kept.contains(name))
+    {
         match open_run(target, &name) {
             Ok(run) if is_unfinished(&run) && !is_abandoned(target, &name) => continue,
             // A run that ended while it prepared may have left keys, too.

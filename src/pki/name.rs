@@ -195,7 +195,9 @@ pub fn printable(text: &str) -> String {
     }
     let mut last = 'a';
     let shown = text.chars().map(|c| {
-        let is_padding = (last, c) == (' ', ' ');
+        // Rust escapes marks that combine with the character before, and so take no room.
+        let is_mark = !c.is_ascii() && c.escape_debug().len() > 1;
+        let is_padding = last == ' ' && (c == ' ' || is_mark);
         last = c;
         if is_padding { '\u{fffd}' } else { c }
     });

@@ -23,12 +23,13 @@ use serde::{Deserialize, Serialize};
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
-use crate::node::facts::USER;
+use crate::node::facts::{CHANGEABLE, Fact, USER};
 use crate::node::inventory::{
     AuthorityState, CredentialState, Inventory, KeyChange, Node, Placement, Scope,
 };
 use crate::node::live_state::{Obstacle, ObstacleKind, Other, Outcome};
-use crate::node::location::Observed;
+use crate::node::location::{Meta, Observed, Version};
+use crate::node::passwd::FIRST_USER;
 use crate::node::profile::{Consumer, Profile, Reads, RestartKind, Software};
 use crate::pki::cert::Cert;
 use crate::pki::cert_template::Template;
@@ -307,6 +308,7 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
         draft.refuse(Code::Clock, "clock", error.to_string(), Remedy::SetClock);
     }
     draft.refuse_authorities(inventory);
+    draft.refuse_changeable(inventory);
     if !draft.refusals.is_empty() {
         draft
             .refusals
@@ -514,6 +516,67 @@ fn may_sign(uid: u32, inventory: &Inventory) -> bool {
             .any(is_user)
 }
 
+/// Whether a file keeps its mode and owner, or gets those of a new one.
+fn meta_plan(
+    credential: &str,
+    parts: &[(Slot, Source)],
+    expect: &Observed<Version>,
+    (mode, owner): (u32, Option<(u32, u32)>),
+    inventory: &Inventory,
+) -> MetaPlan {
+    let is_new_ca_key = parts
+        .iter()
+        .any(|(_, source)| matches!(source, Source::Carried(_)));
+    // A kubeconfig without a key may be open to others.
+    let is_first_key = parts
+        .iter()
+        .any(|(slot, _)| matches!(slot, Slot::ClientKey | Slot::Pem))
+        && inventory
+            .credential(credential)
+            .is_some_and(|old| old.key.present().is_none());
+    // A user may have made the file where a key was missing, as in `/tmp`.
+    let is_unproved_key = parts
+        .iter()
+        .any(|(slot, _)| matches!(slot, Slot::Key | Slot::Pem))
+        && inventory
+            .credential(credential)
+            .is_some_and(|old| old.anchor.is_none() || old.pairs() != Some(true));
+    match expect {
+        Observed::Present(old) if is_unproved_key && old.meta.uid >= FIRST_USER => {
+            MetaPlan::Create { mode, owner }
+        },
+        Observed::Present(old) if is_first_key && old.meta.mode & 0o044 != 0 => {
+            MetaPlan::Create { mode, owner }
+        },
+        Observed::Present(old) if is_new_ca_key && !may_sign(old.meta.uid, inventory) => {
+            MetaPlan::Create { mode: 0o600, owner }
+        },
+        // The former key may be replaced just because users could read it.
+        Observed::Present(old)
+            if is_new_ca_key
+                && old.meta.mode & 0o044 != 0
+                && !is_for_service(&old.meta)
+                && inventory.scope != Scope::Secrets =>
+        {
+            MetaPlan::Create {
+                mode: 0o600,
+                owner: Some((old.meta.uid, old.meta.gid)),
+            }
+        },
+        Observed::Present(version) if !version.is_blank() => MetaPlan::Keep,
+        _ => MetaPlan::Create { mode, owner },
+    }
+}
+
+/// Whether only the group of a service can read a file besides its owner.
+fn is_for_service(meta: &Meta) -> bool {
+    // 100 is `users`.
+    meta.mode & 0o004 == 0
+        && meta.gid < FIRST_USER
+        && meta.gid != 100
+        && !meta.attributes.contains_key("system.posix_acl_access")
+}
+
 fn in_restart_order<'a>(inventory: &'a Inventory, profile: &Profile) -> Vec<&'a CredentialState> {
     let mut ordered: Vec<&CredentialState> = inventory.credentials.iter().collect();
     // Credentials that no component uses come last, in the profile's order.
@@ -631,6 +694,18 @@ impl Draft {
         self.changed.push(authority.id.clone());
     }
 
+    /// Refuses to replace files that another account may have chosen.
+    fn refuse_changeable(&mut self, inventory: &Inventory) {
+        let config = inventory.facts.first(CHANGEABLE);
+        if let Some(Fact { value, why }) = config.filter(|_| self.is_changing()) {
+            let text = format!(
+                "another account can change {value}, and so choose the files that are replaced, such as {why}"
+            );
+            let remedy = "let only root change it and its directories, then check the paths in it";
+            self.refuse(Code::ForeignOwner, "configuration", text, remedy);
+        }
+    }
+
     /// Plans one phase of a rotation, and changes the inventory to the state after it.
     fn rotate(&mut self, rotation: &Rotation, inventory: &mut Inventory, profile: &Profile) {
         let seen = inventory.clone();
@@ -731,37 +806,7 @@ impl Draft {
                 .get(&at)
                 .cloned()
                 .unwrap_or(Observed::Absent);
-            let is_new_ca_key = parts
-                .iter()
-                .any(|(_, source)| matches!(source, Source::Carried(_)));
-            // A kubeconfig without a key may be open to others.
-            let is_first_key = parts
-                .iter()
-                .any(|(slot, _)| matches!(slot, Slot::ClientKey | Slot::Pem))
-                && inventory
-                    .credential(credential)
-                    .is_some_and(|old| old.key.present().is_none());
-            let meta = match &expect {
-                Observed::Present(old) if is_first_key && old.meta.mode & 0o044 != 0 => {
-                    MetaPlan::Create { mode, owner }
-                },
-                Observed::Present(old) if is_new_ca_key && !may_sign(old.meta.uid, inventory) => {
-                    MetaPlan::Create { mode: 0o600, owner }
-                },
-                // The former key may be replaced just because everybody could read it.
-                Observed::Present(old)
-                    if is_new_ca_key
-                        && old.meta.mode & 0o004 != 0
-                        && inventory.scope != Scope::Secrets =>
-                {
-                    MetaPlan::Create {
-                        mode: 0o600,
-                        owner: Some((old.meta.uid, old.meta.gid)),
-                    }
-                },
-                Observed::Present(version) if !version.is_blank() => MetaPlan::Keep,
-                _ => MetaPlan::Create { mode, owner },
-            };
+            let meta = meta_plan(credential, &parts, &expect, (mode, owner), inventory);
             self.phases.commit.push(Commit {
                 id: Phase::Commit.after(self.phases.commit.len()),
                 credential: credential.to_owned(),

@@ -299,8 +299,12 @@ impl Answers {
 
     /// The flags as an answers file (TOML). Never contains `--yes`, so that the operator still has to confirm.
     pub fn to_toml(&self) -> String {
-        let mut text = String::from("# Answers for: rescue-kit run --answers FILE --yes\n");
-        for (flag, value) in self.flags() {
+        let flags = self.flags().into_iter();
+        let (state, flags): (Vec<_>, Vec<_>) = flags.partition(|(flag, _)| flag == "state-dir");
+        let words = ["run", "--answers", "FILE", "--yes"].map(str::to_owned);
+        let words: Vec<String> = words.into_iter().chain(typed(&state)).collect();
+        let mut text = format!("# Answers for: {}\n", command(&words));
+        for (flag, value) in flags {
             let value = match (flag.as_str(), value.as_str()) {
                 (_, "") => "true".to_owned(),
                 ("san" | "skip", list) => {

@@ -47,6 +47,9 @@ class AnswersOfNodes(unittest.TestCase):
         with self.assertRaisesRegex(AnsibleActionFail, "has set the fact rescue_kit_binary"):
             rescue_kit.refuse_facts({"ansible_facts": {"rescue_kit_binary": "/etc/shadow"}})
 
+    def test_only_the_signer_answers_for_several_nodes(self):
+        self.assertTrue(rescue_kit.ended("resume", 1, {"stdout": b'{"nodes": {}}', "stderr": b""})["failed"])
+
     def test_links_are_left_out(self):
         self.assertEqual(rescue_kit.unpacked(answer("ln -s /etc/shadow stdout")), {})
 

@@ -311,3 +311,85 @@ fn no_unit_starts_a_program_of_a_user() {
         .exits(5)
         .says("/tmp/of-anybody can be changed");
 }
+
+/// Defines `hook CERT KEY`, which gives the API server a webhook whose kubeconfig is in `/etc/hook`, and in the pod in `/tmp/hook`.
+const HOOK: &str = r#"chmod 755 .; mkdir -p etc/hook home/jane; chown 1000:1000 home/jane; echo secret >etc/shadow; pki=etc/kubernetes/pki
+named() { sed -i "s,client-certificate-data.*,client-certificate: $1,; s,client-key-data.*,client-key: $2," "$3"; }
+hook() {
+    cp etc/kubernetes/scheduler.conf etc/hook/a.conf; named "$1" "$2" etc/hook/a.conf
+    sed -i 's|^    - kube-apiserver$|&\n    - --audit-webhook-config-file=/tmp/hook/a.conf|
+        s|^    volumeMounts:|&\n    - {mountPath: /tmp/hook, name: hook}|
+        s|^  volumes:|&\n  - {name: hook, hostPath: {path: /etc/hook}}|' etc/kubernetes/manifests/kube-apiserver.yaml
+}
+"#;
+
+/// Whether a rescue changes a file, after a script has prepared the node.
+fn is_changed_by_run(script: &str, path: &str) -> bool {
+    let node = Node::real("p256", "expired");
+    other("sh", &["-ec", &format!("{HOOK}{script}")], &node.root).exits(0);
+    let before = node.read(path);
+    node.run(&["run", "--yes"]).exits(0);
+    node.read(path) != before
+}
+
+#[test]
+fn the_owner_of_a_kubeconfig_does_not_choose_the_files_that_a_run_replaces() {
+    for key in ["/etc/shadow", "/home/jane/../../etc/shadow"] {
+        let script = format!(
+            "conf=etc/kubernetes/admin.conf; named /home/jane/c {key} $conf; chown 1000:1000 $conf"
+        );
+        assert!(!is_changed_by_run(&script, "/etc/shadow"), "{key}");
+    }
+}
+
+#[test]
+fn the_owner_of_a_webhooks_files_does_not_choose_the_ca_that_signs_for_him() {
+    for (uid, key) in [(1000, "$pki/etcd/peer.key"), (999, "etc/shadow")] {
+        let script = format!(
+            "hook /etc/hook/c /etc/hook/k; cp $pki/etcd/peer.crt etc/hook/c; cp {key} etc/hook/k; chown {uid} etc/hook/[ck]"
+        );
+        assert!(!is_changed_by_run(&script, "/etc/hook/c"), "{uid}");
+    }
+}
+
+#[test]
+fn the_paths_in_a_webhooks_kubeconfig_are_those_of_the_pod() {
+    let script = "hook /tmp/hook/c /tmp/hook/k; cp $pki/apiserver-kubelet-client.crt etc/hook/c; cp $pki/apiserver-kubelet-client.key etc/hook/k";
+    assert!(is_changed_by_run(script, "/etc/hook/c"));
+}
+
+#[test]
+fn a_webhook_without_its_key_gets_no_certificate() {
+    let script = "hook /etc/hook/c /etc/hook/k; cp $pki/apiserver-kubelet-client.crt etc/hook/c";
+    assert!(!is_changed_by_run(script, "/etc/hook/c"));
+}
+
+#[test]
+fn the_owner_of_a_configuration_does_not_choose_the_files_that_a_run_replaces() {
+    let node = Node::real("p256", "expired");
+    let shell =
+        |script: &str| other("sh", &["-ec", &format!("{HOOK}{script}")], &node.root).exits(0);
+    shell(
+        "cp $pki/apiserver.crt home/jane/c; cd var/lib/kubelet; chown 1000:1000 config.yaml
+        printf 'tlsCertFile: /home/jane/c\ntlsPrivateKeyFile: /etc/shadow\n' >>config.yaml",
+    );
+    node.run(&["run", "--yes"])
+        .exits(5)
+        .says("another account can change /var/lib/kubelet/config.yaml");
+    shell("cd var/lib/kubelet; chown 0:0 config.yaml; sed -i /^tls/d config.yaml");
+    node.run(&["run", "--yes"]).exits(0);
+}
+
+#[test]
+fn a_user_who_made_the_file_of_a_missing_key_does_not_get_the_new_one() {
+    let node = Node::real("p256", "expired");
+    let shell =
+        |script: &str| other("sh", &["-ec", &format!("{HOOK}{script}")], &node.root).exits(0);
+    shell(
+        "mkdir -m 1777 tmp; named /tmp/c /tmp/k etc/kubernetes/admin.conf; echo x | tee tmp/c >tmp/k; chown 1000 tmp/?",
+    );
+    node.run(&["inspect"])
+        .prints("RK0301 /tmp/k holds a private key");
+    node.run(&["run", "--yes"]).exits(0);
+    assert_eq!(shell("stat -c '%u %a' tmp/k").stdout, "0 600\n");
+}

@@ -137,8 +137,9 @@ fn a_plain_copy_has_no_key_of_a_damaged_ca_and_no_kubeconfig_of_root() {
 
 #[test]
 fn no_answers_file_names_the_readers_and_no_signer_hides_behind_another() {
-    let script = r#"echo 'encrypt-to = "passphrase"' >answers
-        rk run --answers answers 2>&1 | grep -q consent
+    let script = r#"for key in encrypt-to kubeconfig allow-subject; do
+            echo "$key = 'chosen'" >answers; rk run --answers answers 2>&1 | grep -q consent
+        done
         ssh-keygen -q -t ed25519 -N '' -f shown; openssl genpkey -algorithm ed25519 -out hidden
         { echo "jane $(cat shown.pub)"; openssl pkey -in hidden -pubout; } >signer
         rk run --all --yes --sign-key hidden
@@ -182,7 +183,8 @@ fn no_spelling_of_a_path_hides_a_stick_or_a_link_out_of_a_tree() {
         refused 'cannot read' --state-dir "$PWD/none/../stick/state" backup create
         refused 'is not a regular file' --profile /sys/class/net/lo/address plan
         mkdir stick/d; ln -s "$stick/d/../../root/etc/kubernetes/pki/ca.crt" over
-        refused 'on a removable disk' ca bundle over
+        refused 'and out of it again' ca bundle over
+        ln -sf "$PWD/home/../root/etc/kubernetes/pki/ca.crt" over; refused 'and out of it again' ca bundle over
         cp -a root other; ln -s "$PWD/other" root/link
         refused 'is a link' backup restore --plain-copy root/link/ --yes
         refused 'link' --state-dir "$PWD/root/link" backup create; [ ! -e other/backups ]"#;
@@ -205,6 +207,8 @@ fn no_plain_copy_is_written_where_every_user_can_read_it() {
         mount.exfat-fuse -o umask=022,uid=1000 "$disk" fat
         refused 'with -o umask=077' run --all --yes --backup-to fat; [ -z "$(ls -A fat)" ]
         rk ca export --out fat/public
+        umount fat; mount.exfat-fuse -o umask=077,uid=1000 "$disk" fat
+        refused 'uid=0' run --all --yes --backup-to fat
         umount fat; mount.exfat-fuse -o umask=077 "$disk" fat
         rk run --all --yes --backup-to fat
         chown 0 fat.img
@@ -243,5 +247,36 @@ fn a_stick_is_not_trusted_where_the_kernel_does_not_show_its_disks() {
 fn a_link_on_a_nodes_disk_does_not_choose_the_ca_that_signs() {
     let script = r#"rk csr generate --all --out requests; mkdir -p disk/etc; ln -s "$pki" disk/etc/pki
         refused 'leads out of' csr sign requests --profile kubeadm --ca-cert disk/etc/pki/ca.crt --ca-key disk/etc/pki/ca.key"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_rotated_key_is_closed_to_a_group_of_users() {
+    let script = r#"chmod 640 "$pki/sa.key"; chgrp 1000 "$pki/sa.key"; rk sa rotate begin --out new --yes
+        for phase in trust sign; do rk sa rotate $phase --from new --yes; done
+        [ "$(stat -c %a "$pki/sa.key")" = 600 ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_last_line_about_a_changed_kit_is_the_verdict() {
+    let script = r#"rk kit build --out kit; echo >>kit/README.txt; touch "kit/a$(printf ' \315\217 \315\217')intact"
+        rk kit verify kit >said || true; tail -n 1 said | grep NOT; [ "$(grep -c "$(printf '\315\217')" said)" = 0 ]
+        yes '' | head -c 300000 >>kit/SHA256SUMS; refused 'larger than' kit verify kit"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_certificate_of_a_new_ca_has_no_key_for_the_workers() {
+    let script = "rk ca rotate begin --out new --yes; cat new/ca.key >>new/ca.crt
+        refused 'has a private key' ca rotate trust --from new --yes";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn runs_that_a_stick_made_fail_cost_no_undo_data() {
+    let script = r#"rk run --all --yes; run=$(ls root/var/lib/rescue-kit/runs); mount -o remount,ro "$odd"
+        refused 'ead-only' run --all --yes --backup-to stick
+        rk runs prune --keep 1 --yes; rk rollback "$run" --yes"#;
     with_stick("ext4", script);
 }

@@ -252,7 +252,7 @@ fn an_intermediate_that_was_changed_on_the_way_is_refused() {
 #[test]
 fn an_expired_intermediate_is_seen_after_the_installation() {
     let trip = Trip::generated("p256");
-    below_an_intermediate(&trip, &["-enddate", &date("+30 days", OPENSSL)]);
+    below_an_intermediate(&trip, &["-enddate", &date("+31 days", OPENSSL)]);
     trip.install(&[]).exits(0);
     let expired = "validity of scheduler.conf: expired";
     let verify = |when| {

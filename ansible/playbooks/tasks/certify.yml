@@ -16,6 +16,7 @@
       ca_cert: /etc/kubernetes/pki/ca.crt
       ca_key: /etc/kubernetes/pki/ca.key
       many: true
+      max_validity: "{{ rescue_kit_max_validity | default(none) }}"
       # A serving certificate with addresses is refused. The kubelet asks the cluster for it once it can log in.
       partial: true
       profile: kubeadm-worker
@@ -36,7 +37,6 @@
   delegate_to: "{{ rescue_kit_first }}"
   run_once: true
   register: rescue_kit_signed
-  changed_when: false
 
 - name: Install the certificate
   rescue_kit.node.rescue_kit:

@@ -92,7 +92,8 @@ class ActionModule(ActionBase):
         if command.startswith(REFUSE_UNFINISHED) and ended["rc"] == REFUSED and self.is_interrupted(flags):
             resumed = self.start("resume", {name: flags[name] for name in COMMON if name in flags})
             if resumed["rc"] or self._task.check_mode:
-                ended = resumed
+                # Its answer must not be taken for that of the task's command, such as requests.
+                ended = {**resumed, "result": {"changed": resumed["changed"]}}
             else:
                 ended = self.start(command, flags)
                 ended["changed"] = True
@@ -295,7 +296,7 @@ def ended(command, status, left):
         "rc": status,
     }
     # The answer of `csr sign` to many nodes says which it refused.
-    if status and not (status == 3 and command.startswith(REPORTS)) and "nodes" not in answer:
+    if status and not (status == 3 and command.startswith(REPORTS)) and not (command.startswith("csr sign") and "nodes" in answer):
         reasons = sentences(answer) or [last_line(stderr)]
         more = f" (the first of {len(reasons)} reasons)" if len(reasons) > 1 else ""
         return {**result, "failed": True, "msg": reasons[0] + more, "reasons": reasons}

@@ -22,6 +22,7 @@ use crate::pki::digest::Digest;
 use crate::pki::issue::SHORTEST_VALIDITY;
 use crate::pki::key::KeyAlgorithm;
 use crate::pki::name::quoted_path;
+use crate::pki::pem;
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 use crate::plan::{Given, Policy, Renewal, Restart};
@@ -82,7 +83,7 @@ fn cluster(global: &Global) -> Result<Option<ClusterChoice>, Failure> {
         },
     };
     // It can name any file of this machine as the token, the server that gets it, and a program that kubectl runs.
-    refuse_changeable(&kubeconfig)?;
+    drop(zeroize::Zeroizing::new(instructions(&kubeconfig)?));
     let (namespace, name) = match tenant.split_once('/') {
         Some((namespace, name)) => (namespace, Some(name.to_owned())),
         None => (tenant.as_str(), None),
@@ -234,6 +235,17 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
             continue;
         }
         let bytes = bounded(&path, 1 << 20)?;
+        if pem::key_lines(&bytes) > 0 {
+            let text = format!(
+                "{} has a private key, but goes to every node",
+                path.display()
+            );
+            return Err(Failure::new(
+                Exit::Refused,
+                text,
+                format!("move the key to {id}.key"),
+            ));
+        }
         let chain = Cert::all_from_pem(&bytes).map_err(|error| {
             let text = format!("{} {error}", path.display());
             Failure::new(Exit::Refused, text, "rescue-kit ca export --out DIR")

@@ -662,6 +662,7 @@ fn file_findings(inventory: &Inventory, profile: &Profile) -> Vec<Finding> {
             Placement::Pem { path, .. } => {
                 all.extend(mode_finding(id, path, first, true));
             },
+            Placement::Referenced { key, .. } => all.extend(mode_finding(id, key, 0o600, true)),
             _ => all.extend(mode_finding(id, credential.path(), first, true)),
         }
     }

@@ -5,8 +5,8 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::os::fd::{AsFd, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::{Component, Path, PathBuf};
 
 use rustix::fs::{AtFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
@@ -17,7 +17,7 @@ use super::directory::with_full_mode;
 use super::disk::Disk;
 use super::rights::{PROC, Rights};
 use super::rundir::RunDir;
-use super::walk::{HANDLE, walk_with};
+use super::walk::{HANDLE, read_link, walk_with};
 use super::{StoreError, failed, retry};
 use crate::host::removable::Medium;
 use crate::node::location::{Observed, Place};
@@ -194,16 +194,10 @@ pub fn open_confined(path: &Path) -> Result<File, StoreError> {
 fn nearest(path: &Path) -> Result<Option<OwnedFd>, StoreError> {
     let root = rustix::fs::open("/", HANDLE, Mode::empty()).map_err(failed!(Open, path))?;
     let (mut last, mut is_carried, mut is_by_proc) = (None, false, false);
-    let (mut has_link, mut has_passed) = (false, false);
+    let mut has_detour = false;
     let found = walk_with(root.as_fd(), &absolute(path)?, |file, stat| {
-        // A link can lead over a stick and back. The directory there may have been a link when the operator checked the file.
-        if has_link {
-            let is_on = Medium::of(file).is_some();
-            is_carried |= has_passed && !is_on;
-            has_passed |= is_on;
-        }
         if file_type(stat) == FileType::Symlink {
-            has_link = true;
+            has_detour |= is_detour(file);
             is_carried |= Medium::of(file).is_some();
             is_by_proc |= rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == PROC);
         }
@@ -211,6 +205,10 @@ fn nearest(path: &Path) -> Result<Option<OwnedFd>, StoreError> {
     });
     match found {
         _ if is_carried => Err(carried_link(path)),
+        _ if has_detour => Err(StoreError::Refused {
+            path: path.to_path_buf(),
+            why: "leads through a link into a directory and out of it again".to_owned(),
+        }),
         // `cp -r` keeps a link to `/proc/self/cwd`, and the operator has then checked another file than this program reads.
         _ if is_by_proc && !is_descriptor(path) => Err(StoreError::Refused {
             path: path.to_path_buf(),
@@ -230,6 +228,15 @@ fn nearest(path: &Path) -> Result<Option<OwnedFd>, StoreError> {
         },
         Err(error) => Err(failed!(Read, path)(error)),
     }
+}
+
+/// Whether the target of a link has `NAME/..`. When the operator checked the file, NAME may have been a link on a stick.
+fn is_detour(link: BorrowedFd<'_>) -> bool {
+    let target = read_link(link, "".as_ref()).unwrap_or_default();
+    let mut rest = target
+        .components()
+        .skip_while(|part| !matches!(part, Component::Normal(_)));
+    rest.any(|part| part == Component::ParentDir)
 }
 
 /// Whether a path names an open file of this process, such as `/dev/fd/3`.

@@ -19,6 +19,7 @@ use super::disk::{Disk, check};
 use super::walk::{MAX_LINKS, entry, read_link, walk_with};
 use super::{StoreError, failed};
 use crate::host::removable::mount_table;
+pub use crate::node::passwd::FIRST_USER;
 
 /// `FUSE_SUPER_MAGIC` and `PROC_SUPER_MAGIC` of `linux/magic.h`.
 const FUSE: i64 = 0x6573_5546;
@@ -29,9 +30,6 @@ pub const NO_FILE: &str = ".rescue-kit.none";
 
 /// The account `nobody`.
 pub const NOBODY: u32 = 65534;
-
-/// The first id of an ordinary user or group (`login.defs(5)`, `UID_MIN`). Those below belong to the system and its services.
-pub const FIRST_USER: u32 = 1000;
 
 /// The rights with which a file is read or written.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -118,7 +116,7 @@ impl Rights {
     }
 
     /// What everybody may do.
-    const ANYBODY: Self = Self::User {
+    pub const ANYBODY: Self = Self::User {
         uid: NOBODY,
         gid: NOBODY,
     };

@@ -224,6 +224,10 @@ impl Profile {
         let id = ids
             .find(|id| !self.credential.contains_key(id))
             .unwrap_or(name);
+        let mode = match at {
+            CredentialAt::Pair { .. } => vec![0o644, 0o600],
+            _ => vec![0o600],
+        };
         let credential = Credential {
             signer: String::new(),
             at,
@@ -232,7 +236,7 @@ impl Profile {
                 cn: String::new(),
                 o: Vec::new(),
                 formerly: Vec::new(),
-                mode: vec![0o644, 0o600],
+                mode,
                 server: None,
             },
             san: SanRule::default(),

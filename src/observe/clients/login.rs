@@ -45,6 +45,19 @@ impl<'a> Login<'a> {
         Self::parse(disk, path, rights, &read_by(rights, disk, path)?)
     }
 
+    /// Reads a kubeconfig of the layout with this anchor. The files that it names are read with the rights of whoever can change it.
+    pub fn of_layout(disk: &'a Disk, path: &Path, anchor: &Path) -> Result<Self, ClientError> {
+        let rights = disk
+            .owner_of_layout(anchor)
+            .and_then(|owner| disk.rights_at(path, owner));
+        Self::parse(
+            disk,
+            path,
+            rights.unwrap_or(Rights::ANYBODY),
+            &read(disk, path)?,
+        )
+    }
+
     /// Parses a kubeconfig; relative paths in it start at the directory of `path`.
     pub fn parse(
         disk: &'a Disk,

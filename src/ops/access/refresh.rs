@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::apply::journal::{Body, RunEnd};
 use crate::apply::run_dir::{self, Run, RunError};
-use crate::host::fs::{Rights, StoreError, Times};
+use crate::host::fs::{StoreError, Times};
 use crate::node::inventory::{CredentialState, Inventory};
 use crate::node::kubeconfig::{Edit, KubeconfigError};
 use crate::node::location::{Blob, Meta, Observed, Place, Version};
@@ -100,7 +100,7 @@ pub fn refresh(target: &Target, users: &[String], deed: Deed) -> Result<Refreshe
     let refused =
         |why: String| AccessError::refused(why, "renew it first: rescue-kit run --only admin.conf");
     let unusable = |error: ClientError| refused(error.to_string());
-    let source = Login::open(&target.disk, &path, Rights::Own).map_err(unusable)?;
+    let source = Login::of_layout(&target.disk, &path, &target.profile.anchor).map_err(unusable)?;
     let leaf = source.chain().map_err(unusable)?.into_iter().next();
     let name = path.display();
     let leaf = leaf.ok_or_else(|| refused(format!("{name} has no client certificate")))?;

@@ -5,7 +5,6 @@ use std::path::Path;
 use zeroize::Zeroizing;
 
 use crate::apply::journal::{Body, Issued, RunEnd};
-use crate::host::fs::Rights;
 use crate::node::inventory::Inventory;
 use crate::node::template::kubeconfig::{Credential, NewKubeconfig};
 use crate::node::temporary_access::{Grant, Kind};
@@ -163,7 +162,8 @@ fn record_and_write(
 pub(super) fn cluster(target: &Target, inventory: &Inventory) -> Result<Cluster, AccessError> {
     let refused = |why: String| AccessError::refused(why, "rescue-kit inspect");
     let admin = refresh::admin_kubeconfig(target, inventory).ok();
-    let admin = admin.and_then(|path| Login::open(&target.disk, &path, Rights::Own).ok());
+    let admin =
+        admin.and_then(|path| Login::of_layout(&target.disk, &path, &target.profile.anchor).ok());
     let named = admin.map(|login| (login.kubeconfig.cluster.clone(), login.kubeconfig.server));
     let (name, server) = named.unwrap_or_else(|| ("kubernetes".to_owned(), None));
     let known = || inventory.facts.first("kubeconfig").map(|f| f.value.clone());

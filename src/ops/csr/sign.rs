@@ -300,7 +300,12 @@ impl Signing<'_> {
             Some(name) => Asker::Known(name),
             None => Asker::Claimed(folder.manifest.node.name.as_deref()),
         };
-        let refusals = self.terms.refusals(&request, entry, self.profile, node);
+        // The usages of a certificate that the operator left out do not count.
+        let mut wanted = entry.clone();
+        wanted
+            .serves
+            .retain(|id| self.only.is_empty() || self.only.contains(id));
+        let refusals = self.terms.refusals(&request, &wanted, self.profile, node);
         if !refusals.is_empty() {
             let why = refusals.iter();
             let why = why.map(|refusal| (refusal.to_string(), refusal.hint().to_owned()));

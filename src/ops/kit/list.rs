@@ -6,6 +6,9 @@ use crate::host::fs::{RunDir, StoreError};
 use crate::ops::kit::{BINARY, File, MANUAL, SUMS, UNFINISHED};
 use crate::pki::digest::Digest;
 
+/// The largest list in bytes, with room for ten kits. Each line can become a fault.
+const LIMIT: u64 = 256 << 10;
+
 /// The checksum list of a kit.
 pub(super) struct List {
     /// One item a line; `None` for a malformed line.
@@ -20,7 +23,7 @@ impl List {
     pub(super) fn of(dir: &RunDir) -> Result<Option<Self>, StoreError> {
         // If both lists exist, the unfinished one is newer.
         for (name, finished) in [(UNFINISHED, false), (SUMS, true)] {
-            if let Some(text) = dir.read(name)? {
+            if let Some(text) = dir.read_within(name, LIMIT)? {
                 let list = Self::parse(&text, finished);
                 return Ok(list.is_kit().then_some(list));
             }

@@ -197,7 +197,12 @@ fn extra(dir: &RunDir, listed: &[String]) -> Result<Vec<String>, StoreError> {
         Ok::<_, StoreError>(names.map(|name| name.to_string_lossy().into_owned()))
     };
     let mut extra = Vec::new();
-    for name in list("")? {
+    let names: BTreeSet<String> = list("")?.collect();
+    for name in &names {
+        // FAT finds a directory of the kit by its name in capitals, too.
+        let small = name.to_ascii_lowercase();
+        let is_renamed = own.contains(small.as_str()) && !names.contains(&small);
+        let name = if is_renamed { small } else { name.clone() };
         let inside = dir.inside(&name)?;
         if own.contains(name.as_str()) && inside.is_some() {
             let inside = list(&name)?;

@@ -126,7 +126,8 @@ impl Terms {
         }
         // Without extended usages, a certificate serves every purpose.
         let is_extended = |usage: &Usage| usage.is_extended();
-        let all = asks.extended_usages.is_empty() && allowed.iter().any(is_extended);
+        let all = asks.extended_usages.is_empty()
+            && (allowed.iter().any(is_extended) || profile.renewed_by.is_some());
         let all = all.then(|| Usage::Any.rfc_name().to_owned());
         let wanted = asks.key_usages.iter().chain(&asks.extended_usages);
         let wanted = wanted.chain(&all);

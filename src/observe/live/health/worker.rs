@@ -3,7 +3,6 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use crate::host::fs::Rights;
 use crate::host::fs::rights::FIRST_USER;
 use crate::host::https::{self, HttpsError};
 use crate::host::kube::{Kube, KubeError, Lease};
@@ -119,5 +118,8 @@ fn as_kubelet(access: &Access, timeout: Duration) -> Result<Kube, ClientError> {
     let mut own = access.inventory.credentials.iter().filter(is_its);
     let path = own.find_map(|credential| Some(&credential.kubeconfig.as_ref()?.path));
     let path = path.ok_or(ClientError::NoKubeletLogin)?;
-    access.kube_of(&Login::open(access.disk, path, Rights::Own)?, timeout)
+    access.kube_of(
+        &Login::of_layout(access.disk, path, &access.profile.anchor)?,
+        timeout,
+    )
 }
