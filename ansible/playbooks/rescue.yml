@@ -13,7 +13,6 @@
   gather_facts: false
   vars_files: [vars/no_facts.yml]
   become: true
-  # `any_errors_fatal` would go on if a node cannot be reached.
   max_fail_percentage: 0
   module_defaults: &module_defaults
     rescue_kit.node.rescue_kit:
@@ -35,6 +34,16 @@
         command: inspect
         binary: "{{ rescue_kit_binary | default('rescue-kit') }}"
       register: rescue_kit_seen
+
+    # `max_fail_percentage` does not count them.
+    - name: Require that all control planes were reached
+      ansible.builtin.assert:
+        that: ansible_play_hosts_all is subset(ansible_play_hosts)
+        fail_msg: >-
+          not reached: {{ ansible_play_hosts_all | difference(ansible_play_hosts) | sort | join(', ') }}; to go on without a node, put it
+          into the group `given_up`
+        quiet: true
+      run_once: true
 
     - name: Find those on which a component does not run
       ansible.builtin.group_by:

@@ -89,6 +89,21 @@
         quiet: true
       when: rescue_kit_phase in rescue_kit_before
 
+    # `max_fail_percentage` counts neither nodes that cannot be reached nor those that --limit leaves out.
+    - name: Require that all nodes were asked
+      ansible.builtin.assert:
+        that: rescue_kit_unasked | length == 0
+        fail_msg: >-
+          not reached, or left out by --limit: {{ rescue_kit_unasked | sort | join(', ') }}; this phase could lock them out. To go on
+          without a node, put it into the group `given_up`
+        quiet: true
+      vars:
+        rescue_kit_unasked: >-
+          {{ (groups.control_planes + (groups.workers | default([]) if rescue_kit_rotate == 'ca' else []))
+          | difference(ansible_play_hosts + groups.given_up | default([])) }}
+      run_once: true
+      when: rescue_kit_phase in rescue_kit_before
+
 - name: Change control planes, one at a time
   hosts: control_planes:!given_up
   gather_facts: false

@@ -5,7 +5,7 @@
 #
 # usage: sh scripts/nodes.sh OPERATOR TICKET HOST...
 #
-#   RESCUE_FLAGS      more flags of `run`, such as '--ca renew'
+#   RESCUE_FLAGS      more flags of `run`, such as '--all'; not '--ca renew', which would give each node another CA certificate
 #   RESCUE_KIT_PATH   where the program lies on the nodes; /usr/local/sbin/rescue-kit if not set
 # shellcheck disable=SC2016 # The nodes expand what is in single quotes.
 set -eu

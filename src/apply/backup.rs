@@ -218,7 +218,11 @@ pub fn entry_name(place: &Place) -> String {
         .path()
         .strip_prefix("/")
         .unwrap_or_else(|_| place.path());
-    format!("files/{}", path.display())
+    // A flag or a kubeconfig can name a file by such a path, which no archive may have.
+    let parts = path
+        .iter()
+        .map(|part| if part == ".." { "_..".as_ref() } else { part });
+    format!("files/{}", parts.collect::<PathBuf>().display())
 }
 
 /// The private key in a file.

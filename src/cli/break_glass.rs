@@ -241,7 +241,10 @@ fn summary(given: &Given) -> String {
             "revoke ",
             format!("rescue-kit kubeconfig break-glass --revoke {}", given.run),
         ),
-        ("use    ", format!("export KUBECONFIG={}", path.display())),
+        (
+            "use    ",
+            format!("export KUBECONFIG={}", crate::pki::name::quoted_path(path)),
+        ),
     ];
     let rest = lines
         .iter()

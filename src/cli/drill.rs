@@ -90,6 +90,7 @@ fn list(context: &Context) -> Exit {
 /// The working directory.
 fn workshop(arguments: &Drill) -> Result<(PathBuf, Destination), Failure> {
     if let Some(dir) = &arguments.dir {
+        crate::cli::config::refuse_foreign_place(dir)?;
         return Ok((dir.clone(), drill::claim(dir)?));
     }
     let name = run_dir::name(clock::system_now())

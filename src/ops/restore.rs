@@ -304,8 +304,14 @@ fn name(node: &Node) -> Option<&str> {
 /// Whether the time in the name of a backup is that of a later or an earlier one. Whoever changes a stick could so bring back a CA that was
 /// replaced since, or keep what the operator wants to undo.
 fn misnamed(path: &str, made: Utc) -> Option<&'static str> {
-    let name = Path::new(path).file_name().and_then(|name| name.to_str());
-    let begun = name.and_then(|name| run_dir::begun(name.strip_prefix("backup-")?));
+    let name = Path::new(path).file_name()?.to_str()?;
+    let begun = name.strip_prefix("backup-").and_then(run_dir::begun);
+    // The operator would read a time in it, too.
+    if begun.is_none()
+        && (!name.is_ascii() || name.bytes().filter(u8::is_ascii_digit).count() >= 10)
+    {
+        return (!name.contains(&made.compact())).then_some("another");
+    }
     // A run's backup has the name of the run, which may have waited for an answer since.
     match begun?.since(made) {
         61.. => Some("a later"),

@@ -69,6 +69,13 @@ fn allowed_signers<'a>(
     let mut signers = Vec::new();
     for (index, line) in list.lines().enumerate() {
         let line = line.trim();
+        // `ssh-keygen -l` would show the key in another file, whose name ends in `.pub`.
+        if line.contains("PRIVATE KEY") {
+            return Err(ApprovalError::List {
+                line: index + 1,
+                why: "names a private key".to_owned(),
+            });
+        }
         if line.is_empty() || line.starts_with('#') {
             continue;
         }

@@ -236,6 +236,7 @@ fn read_public(public_pem: &[u8]) -> Result<[u8; 32], SignError> {
         .filter(begins)
         .count()
         > 1
+        || public_pem.windows(11).any(|part| part == b"PRIVATE KEY")
     {
         return Err(SignError::Several);
     }

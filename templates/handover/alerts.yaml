@@ -12,9 +12,9 @@ groups:
   - name: rescue-kit
     rules:
       - record: rescue_kit:certificate_left:seconds
-        expr: rescue_kit_certificate_not_after_seconds{id!~"/.*"} - time()
+        expr: rescue_kit_certificate_not_after_seconds{id!~"(?s)/.*"} - time()
       - record: rescue_kit:certificate_life:seconds
-        expr: rescue_kit_certificate_not_after_seconds{id!~"/.*"} - rescue_kit_certificate_not_before_seconds
+        expr: rescue_kit_certificate_not_after_seconds{id!~"(?s)/.*"} - rescue_kit_certificate_not_before_seconds
 {rules}      - alert: RescueKitMetricsOld
         expr: time() - rescue_kit_inspect_timestamp_seconds > 86400
         labels:

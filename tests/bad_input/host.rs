@@ -393,3 +393,32 @@ fn a_user_who_made_the_file_of_a_missing_key_does_not_get_the_new_one() {
     node.run(&["run", "--yes"]).exits(0);
     assert_eq!(shell("stat -c '%u %a' tmp/k").stdout, "0 600\n");
 }
+
+#[test]
+fn an_attribute_whose_name_is_not_utf8_takes_no_memory() {
+    let node = Node::real("p256", "expired");
+    let script = r#"mkdir home/jane/.kube; touch home/jane/.kube/config; chown -R 1000 home/jane
+        python3 -c 'import os; os.setxattr("home/jane/.kube/config", b"user." + b"\xff" * 84, b"")'
+        ulimit -v 2000000; "$0" --root . inspect"#;
+    // Before Linux 6.6, a file system in memory has no attributes of users.
+    let on_disk = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let script = format!("cp -a \"$1/.\" .; {HOOK}{script}");
+    other(
+        "sh",
+        &[
+            "-ec",
+            &script,
+            crate::harness::BINARY,
+            node.root.to_str().unwrap(),
+        ],
+        on_disk.path(),
+    )
+    .exits(3);
+}
+
+#[test]
+fn a_kubeconfig_of_root_can_name_its_files_by_a_path_that_goes_up() {
+    let script = "cp $pki/apiserver-kubelet-client.crt etc/hook/c; cp $pki/apiserver-kubelet-client.key etc/hook/k
+        named ../hook/c ../hook/k etc/kubernetes/admin.conf";
+    assert!(is_changed_by_run(script, "/etc/hook/c"));
+}

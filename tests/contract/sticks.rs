@@ -280,3 +280,31 @@ fn runs_that_a_stick_made_fail_cost_no_undo_data() {
         rk runs prune --keep 1 --yes; rk rollback "$run" --yes"#;
     with_stick("ext4", script);
 }
+
+#[test]
+fn a_name_that_only_looks_like_that_of_a_later_backup_is_refused() {
+    let script = "rk backup create --to stick
+        for mark in t \u{422}; do
+            mv stick/backup-* stick/backup-20991225${mark}101010Z-0000.tar.gz
+            refused 'has the name of another backup' backup restore stick/backup-* --yes
+        done";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_new_key_does_not_go_to_who_exchanged_the_file_after_the_plan() {
+    let script = r#"rk sa rotate begin --out new --yes; rk sa rotate trust --from new --yes; ssh-keygen -q -t ed25519 -N '' -f key
+        # The command reads the key of its audit after the plan, and the writer waits until it does.
+        { head -c 70000 /dev/zero | tr '\0' '\n'; chown 998 "$pki/sa.key"; cat key; } | rk sa rotate sign --from new --yes --sign-key /dev/fd/3 3<&0
+        [ "$(stat -c %u "$pki/sa.key")" = 0 ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn refresh_copies_no_key_from_the_file_of_the_ca() {
+    let script = r#"mkdir -p root/root/.kube; cp "$pki/../admin.conf" root/root/.kube/config; rk run --all --yes
+        cat "$pki/ca.crt" "$pki/ca.key" >root/both; sed -i 's,authority-data.*,authority: /both,' "$pki/../admin.conf"
+        rk kubeconfig refresh --yes | grep refreshed
+        sed -n 's/.*authority-data: //p' root/root/.kube/config | base64 -d | cmp - "$pki/ca.crt""#;
+    with_stick("ext4", script);
+}

@@ -325,6 +325,9 @@ fn a_new_ca_reaches_all_nodes_in_phases() {
     let key = lab.shell("cp1", "sed -n 2p /var/lib/rescue-kit/rotation/ca/ca.key");
     controller.rotate("trust", &["--limit", "!w1"]).exits(0);
 
+    let limited = controller.rotate("sign", &["--limit", "!w1"]);
+    limited.exits(2);
+    limited.0.says("not reached, or left out by --limit: w1");
     let early = controller.rotate("sign", &[]);
     early.exits(2);
     assert_eq!(early.hosts_with("failed"), ["w1"]);

@@ -231,7 +231,7 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
     let mut given = BTreeMap::new();
     for id in profile.authority.keys() {
         let path = dir.join(format!("{id}.crt"));
-        if !path.exists() {
+        if path.try_exists().is_ok_and(|exists| !exists) {
             continue;
         }
         let bytes = bounded(&path, 1 << 20)?;

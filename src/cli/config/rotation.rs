@@ -90,8 +90,7 @@ fn matching_key(dir: &Path, id: &str, public: Option<Digest>) -> Result<Option<P
     }
     let refuse = |why: &str| {
         let text = format!("{} {why}", path.display());
-        let hint =
-            "replace it with the unencrypted key that matches the public key in this directory";
+        let hint = "on a worker, remove it; on a control plane, replace it with the unencrypted key that matches the public key in this directory";
         Failure::new(Exit::Refused, text, hint)
     };
     let key = PrivateKey::from_pem(&bounded(&path, 1 << 20)?);

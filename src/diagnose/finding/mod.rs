@@ -733,7 +733,7 @@ fn mode_findings(
 /// Reports certificates outside of the profile. The rescue does not renew them.
 fn found_findings(inventory: &Inventory, renew_before: RenewBefore) -> Vec<Finding> {
     let judge = |found: &Found| {
-        let (subject, at) = (found.path.display().to_string(), found.path.display());
+        let (subject, at) = (found.path.display().to_string(), quoted_path(&found.path));
         match &found.chain {
             Observed::Unknown(why) => {
                 let (code, hint) = (Code::FoundUnreadable, "check the file");
@@ -774,7 +774,8 @@ fn found_expired(found: &Found, subject: &str, defect: &Defect, now: Utc) -> Opt
         ),
     };
     let text = format!(
-        "{subject} {}; the rescue does not touch it",
+        "{} {}; the rescue does not touch it",
+        quoted_path(&found.path),
         defect.text(now)
     );
     Some(finding(Code::FoundExpired, severity, subject, text, hint))

@@ -106,7 +106,7 @@ fn names(file: BorrowedFd<'_>) -> Result<Vec<String>, Errno> {
     let names = list
         .split(|byte| *byte == 0)
         .filter(|name| !name.is_empty());
-    let names = names.map(|name| String::from_utf8_lossy(name).into_owned());
+    let names = names.filter_map(|name| String::from_utf8(name.to_vec()).ok());
     Ok(names.filter(|name| is_copied(name)).collect())
 }
 
@@ -119,7 +119,8 @@ fn value(call: impl Fn(&mut [u8]) -> Result<usize, Errno>) -> Result<Vec<u8>, Er
     let mut value = vec![0; 256];
     loop {
         match call(&mut value) {
-            Err(Errno::RANGE) => value.resize(value.len() * 2, 0),
+            // The kernel also says this about a name that is too long.
+            Err(Errno::RANGE) if value.len() < MOST_BYTES => value.resize(value.len() * 2, 0),
             read => {
                 value.truncate(read?);
                 return Ok(value);

@@ -15,7 +15,7 @@ use rustix::process::geteuid;
 use super::descriptor::{file_type, open_noatime, sync_directory};
 use super::directory::with_full_mode;
 use super::disk::Disk;
-use super::rights::{PROC, Rights};
+use super::rights::{PROC, Rights, mounter};
 use super::rundir::RunDir;
 use super::walk::{HANDLE, read_link, walk_with};
 use super::{StoreError, failed, retry};
@@ -137,13 +137,14 @@ pub(super) fn follow(path: &Path, made: Made) -> Result<OwnedFd, StoreError> {
     let root = rustix::fs::open("/", HANDLE, Mode::empty()).map_err(failed!(Open, path))?;
     let found = walk_with(root.as_fd(), path, |file, stat| {
         rights.pass(file, stat, own);
-        let is_ours = [0, own].contains(&stat.st_uid);
+        let owner = mounter(file, stat).unwrap_or(stat.st_uid);
+        let is_ours = [0, own].contains(&owner);
         let is_link = file_type(stat) == FileType::Symlink;
         is_carried |= is_link && Medium::of(file).is_some();
         if let Rights::User { uid, .. } = rights
             && (is_link || made == Made::ByUs && is_shared && !is_ours)
         {
-            foreign.get_or_insert(if is_ours { uid } else { stat.st_uid });
+            foreign.get_or_insert(if is_ours { uid } else { owner });
         }
         // A link has no files.
         if !is_link {

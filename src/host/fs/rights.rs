@@ -139,7 +139,7 @@ pub(super) fn refuse_processes(file: BorrowedFd<'_>) -> Result<(), Errno> {
 }
 
 /// The user who mounted the file system of a file, if it is a program (FUSE), which can say anything about owners and modes.
-fn mounter(file: BorrowedFd<'_>, stat: &Stat) -> Option<u32> {
+pub(super) fn mounter(file: BorrowedFd<'_>, stat: &Stat) -> Option<u32> {
     // The program of a user may also refuse to say what it is.
     if rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type != FUSE) {
         return None;

@@ -195,6 +195,23 @@ impl RunDir {
         }
     }
 
+    /// Refuses an open subdirectory that belongs to such a user.
+    pub fn refuse_owner_of(&self, inside: &Self) -> Result<(), StoreError> {
+        let owner = |dir: &Self| {
+            rustix::fs::fstat(&dir.0.directory)
+                .map(|stat| stat.st_uid)
+                .map_err(failed!(Read, dir.0.path))
+        };
+        let uid = owner(inside)?;
+        if [0, geteuid().as_raw(), owner(self)?].contains(&uid) {
+            return Ok(());
+        }
+        Err(StoreError::Others {
+            path: inside.path(),
+            uid,
+        })
+    }
+
     /// Opens a file for reading and appending; creates it if it is absent. The caller syncs what it appends.
     pub fn append(&self, name: &str) -> Result<File, StoreError> {
         self.open_to_write(name, OFlags::RDWR | OFlags::APPEND)

@@ -22,7 +22,7 @@ use crate::pki::key::PrivateKey;
 use crate::pki::token::Token;
 
 /// The largest file that the kubeconfig of a user may name, in bytes.
-const MOST_NAMED: u64 = 1 << 20;
+const MOST_NAMED: u64 = 256 << 10;
 
 /// Resolves server names; a rescue works without DNS.
 const HOSTS: &str = "/etc/hosts";

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
+use zeroize::Zeroizing;
 
 use crate::apply::journal::{Body, RunEnd};
 use crate::apply::run_dir::{self, Run, RunError};
@@ -21,8 +22,8 @@ use crate::ops::run_options::RunOptions;
 use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::cert::Cert;
-use crate::pki::crypto;
 use crate::pki::utc::Utc;
+use crate::pki::{crypto, pem};
 use crate::plan::diff::{CertSummary, Diff};
 
 /// The path of kubectl's default kubeconfig in a home directory.
@@ -525,6 +526,18 @@ fn splice(source: &Login, copy: &Login) -> Result<Blob, CopyError> {
     let parts = [&of.cert, &of.key, &of.ca].map(|part| source.bytes(part));
     let [cert, key, ca] = parts;
     let (cert, key, ca) = (cert?, key?, ca?);
+    // A file of certificates can hold a key, too, even that of the CA.
+    let public = |text: Zeroizing<Vec<u8>>| match pem::key_lines(&text) {
+        0 => text,
+        _ => Zeroizing::new(
+            Cert::all_from_pem(&text)
+                .iter()
+                .flatten()
+                .flat_map(|cert| cert.to_pem().into_bytes())
+                .collect(),
+        ),
+    };
+    let (cert, ca) = (cert.map(public), ca.map(public));
     let edit = Edit {
         cert: cert.as_deref().map(Vec::as_slice),
         key: key.as_deref().map(Vec::as_slice),

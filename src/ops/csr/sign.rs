@@ -24,7 +24,7 @@ use crate::pki::issue::{self, Authority};
 use crate::pki::name::printable;
 use crate::pki::pem;
 use crate::pki::utc::Utc;
-use crate::plan::csr_folder::terms::{Asker, Terms};
+use crate::plan::csr_folder::terms::{Asker, Terms, is_limited};
 use crate::plan::csr_folder::{Entry, Issuer, MANIFEST, Manifest};
 
 /// How many seconds this machine's clock may be behind the requesting node's.
@@ -87,7 +87,8 @@ impl Signing<'_> {
     pub fn sign(&self, folder: &Path) -> Result<Signed, CsrError> {
         let watch = Stopwatch::start();
         let root = RunDir::on_host(folder)?;
-        let names = folders(&root)?;
+        let rights = Disk::open(Path::new("/"))?.rights_in(&root.path())?;
+        let (names, is_shared) = (folders(&root, rights)?, rights != Rights::Own);
         // Two workers a core: one signs while the other waits for the file system.
         let outcome = parallel::each(&names, 2, |name| {
             let inside = if name.is_empty() {
@@ -96,6 +97,10 @@ impl Signing<'_> {
                 root.inside(name)?
             };
             inside.map_or(Ok(None), |directory| {
+                // Its owner may have renamed it for the moment in which `folders` looked.
+                if is_shared {
+                    root.refuse_owner_of(&directory)?;
+                }
                 self.sign_files(name, &Files::Directory(directory))
             })
         });
@@ -193,7 +198,13 @@ impl Signing<'_> {
     ) -> Result<Option<Result<Folder<'a>, Row>>, CsrError> {
         let refuse = |why: &str, hint| Ok(Some(Err(Row::refused(name, MANIFEST, why, hint))));
         let hint = "copy the folder again from where it was made";
-        let json = match files.read(MANIFEST, MANIFEST_LIMIT) {
+        // Parsed JSON can take seventy times its size.
+        let limit = if is_limited(self.profile) {
+            PEM_LIMIT
+        } else {
+            MANIFEST_LIMIT
+        };
+        let json = match files.read(MANIFEST, limit) {
             Ok(Some(json)) => json,
             Ok(None) => return Ok(None),
             Err(error) => return refuse(&unreadable(&error), hint),
@@ -262,6 +273,12 @@ impl Signing<'_> {
             let file = entry.request_file();
             Box::new(Row::refused(folder.name, &file, why, hint))
         };
+        if is_limited(self.profile) && !self.profile.authority.contains_key(&entry.signer) {
+            return Err(refuse(
+                "asks for a CA that the layout does not have",
+                DO_NOT,
+            ));
+        }
         if !folder.ours.contains_key(&entry.signer) || self.is_of_other_ca(entry) {
             return Err(Box::new(Row::of(folder.name, entry, State::Elsewhere)));
         }
@@ -487,7 +504,7 @@ impl Folder<'_> {
 }
 
 /// Returns the empty name for the folder itself if it has a manifest, else the names of everything in it.
-fn folders(root: &RunDir) -> Result<Vec<String>, StoreError> {
+fn folders(root: &RunDir, rights: Rights) -> Result<Vec<String>, StoreError> {
     let is_one = root.exists(MANIFEST)?;
     let names = if is_one {
         vec![MANIFEST.to_owned()]
@@ -495,7 +512,7 @@ fn folders(root: &RunDir) -> Result<Vec<String>, StoreError> {
         root.list("")?
     };
     // In a directory such as `/tmp`, any user can add requests.
-    if let Rights::User { uid, .. } = Disk::open(Path::new("/"))?.rights_in(&root.path())? {
+    if let Rights::User { uid, .. } = rights {
         for name in &names {
             if root.is_of_others(name)? {
                 return Err(StoreError::Others {
