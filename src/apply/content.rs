@@ -131,6 +131,23 @@ pub(super) fn carried(path: &Path) -> Result<PrivateKey, ApplyError> {
     }
 }
 
+/// Reads a file again. Whoever can rename it must not show one key to the plan, and have another one used.
+pub(super) fn file(context: &ApplyContext, at: &Place) -> Result<Bytes, ApplyError> {
+    let seen = context.seen.get(at).and_then(Observed::present);
+    match context.disk.read(at)? {
+        Observed::Present((now, Blob::File(bytes)))
+            if seen.is_none_or(|seen| seen.sha256 == now.sha256) =>
+        {
+            Ok(bytes)
+        },
+        Observed::Present(_) | Observed::Absent => Err(ApplyError::Blocked(at.clone())),
+        Observed::Unknown(why) => Err(ApplyError::Content {
+            at: at.clone(),
+            why,
+        }),
+    }
+}
+
 /// The new PEM values of a kubeconfig.
 #[derive(Default)]
 struct Parts {
@@ -195,10 +212,7 @@ fn bundle(
             continue;
         }
         let at = Place::File(cert_path.clone());
-        let read = context.disk.read(&at)?;
-        let Observed::Present((_, Blob::File(bytes))) = read else {
-            return Err(ApplyError::Blocked(at));
-        };
+        let bytes = file(context, &at)?;
         let mut certs = Cert::all_from_pem(&bytes).map_err(|error| ApplyError::Content {
             at,
             why: error.to_string(),

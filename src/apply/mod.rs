@@ -70,6 +70,8 @@ pub struct ApplyContext<'a> {
     pub authorities: &'a [AuthorityState],
     /// The credentials' paths, for keys that are reused.
     pub credentials: &'a [CredentialState],
+    /// The versions of their files when the node was observed.
+    pub seen: &'a BTreeMap<Place, Observed<Version>>,
     /// No new step begins after this time.
     pub deadline: Option<Instant>,
     /// Returns the signal's number after the process received one.

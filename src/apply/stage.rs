@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::apply::content::{Fresh, blob, carried};
+use crate::apply::content::{Fresh, blob, carried, file};
 use crate::apply::journal::{Body, Content, Direction, Evidence, Issued};
 use crate::apply::run_dir::{Run, RunError};
 use crate::apply::{ApplyContext, ApplyError, Event};
-use crate::host::fs::Disk;
 use crate::host::parallel;
 use crate::node::inventory::{AuthorityState, CredentialState};
 use crate::node::location::{Blob, Observed, Place};
@@ -139,12 +138,12 @@ fn authorities(
         };
         let key = match planned_source(run, key_path) {
             Some(Source::Carried(path)) => carried(path)?,
-            _ => PrivateKey::from_pem(&file(context.disk, &at)?)
+            _ => PrivateKey::from_pem(&file(context, &at)?)
                 .map_err(|error| unreadable(error.to_string()))?,
         };
         let certs = match planned_source(run, cert_path) {
             Some(Source::Text(pem)) => Cert::all_from_pem(pem.as_bytes()),
-            _ => Cert::all_from_pem(&file(context.disk, &Place::File(cert_path.clone()))?),
+            _ => Cert::all_from_pem(&file(context, &Place::File(cert_path.clone()))?),
         };
         let certs = certs.map_err(|error| unreadable(error.to_string()))?;
         let authority = Authority::among(&certs, &key).map_err(|source| ApplyError::Issue {
@@ -294,7 +293,7 @@ fn requested_key(
             stage.credential
         ))
     };
-    PrivateKey::from_pem(&file(context.disk, &Place::File(path.to_path_buf()))?).map_err(|_| lost())
+    PrivateKey::from_pem(&file(context, &Place::File(path.to_path_buf()))?).map_err(|_| lost())
 }
 
 /// The current key of a credential.
@@ -306,17 +305,6 @@ fn old_key(stage: &Stage, context: &ApplyContext) -> Result<PrivateKey, ApplyErr
         .find(|c: &&CredentialState| c.id == stage.credential);
     let placement = &found.ok_or_else(lost)?.placement;
     let at = Place::File(placement.key_path().to_path_buf());
-    let text = file(context.disk, &at)?;
+    let text = file(context, &at)?;
     placement.key_in(&text).map_err(|_| lost())
-}
-
-fn file(disk: &Disk, at: &Place) -> Result<zeroize::Zeroizing<Vec<u8>>, ApplyError> {
-    match disk.read(at)? {
-        Observed::Present((_, Blob::File(bytes))) => Ok(bytes),
-        Observed::Present(_) | Observed::Absent => Err(ApplyError::Blocked(at.clone())),
-        Observed::Unknown(why) => Err(ApplyError::Content {
-            at: at.clone(),
-            why,
-        }),
-    }
 }

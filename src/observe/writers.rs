@@ -34,8 +34,10 @@ impl Writers<'_> {
 
     /// Whether a run may read and replace a file because this kubeconfig or configuration names it.
     pub(super) fn may_name(self, naming: &Path, file: &Path) -> bool {
-        let goes_up = file.components().any(|part| part == Component::ParentDir);
-        self.of(naming) == Some(Rights::Own) || !goes_up && self.decides(naming, file)
+        // Both lead from a directory of that account to any other.
+        let leads_out =
+            file.starts_with("/proc") || file.components().any(|part| part == Component::ParentDir);
+        self.of(naming) == Some(Rights::Own) || !leads_out && self.decides(naming, file)
     }
 
     /// Adds the configuration files by which another account can choose one of the `known` files although it cannot change that.

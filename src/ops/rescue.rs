@@ -572,6 +572,7 @@ fn apply_context<'a>(
         actor,
         authorities: &inventory.authorities,
         credentials: &inventory.credentials,
+        seen: &inventory.objects,
         deadline: options.deadline,
         stop: options.stop,
         tell: options.tell,

@@ -9,6 +9,11 @@ binary=$0 odd=$(printf 'my\n\377stick') stick=$PWD/stick pki=$PWD/root/etc/kuber
 mkdir home "$odd"; ln -s "$odd" stick
 truncate --size 128M image; chown 1000 image; "mkfs.$1" -q image >/dev/null; mount -o loop image "$odd"
 rk() { "$binary" "$@"; }
+# rescue-kit reads the key of its audit after it has planned, and a full pipe waits for that.
+after_plan() {
+    change=$1; shift; ssh-keygen -q -t ed25519 -N '' -f key
+    { yes '' | head -c 70000; eval "$change"; cat key; } | rk "$@" --yes --sign-key /dev/fd/3 3<&0
+}
 refused() {
     why=$1 status=0; shift
     rk "$@" >~/said 2>&1 || status=$?
@@ -293,9 +298,8 @@ fn a_name_that_only_looks_like_that_of_a_later_backup_is_refused() {
 
 #[test]
 fn a_new_key_does_not_go_to_who_exchanged_the_file_after_the_plan() {
-    let script = r#"rk sa rotate begin --out new --yes; rk sa rotate trust --from new --yes; ssh-keygen -q -t ed25519 -N '' -f key
-        # The command reads the key of its audit after the plan, and the writer waits until it does.
-        { head -c 70000 /dev/zero | tr '\0' '\n'; chown 998 "$pki/sa.key"; cat key; } | rk sa rotate sign --from new --yes --sign-key /dev/fd/3 3<&0
+    let script = r#"rk sa rotate begin --out new --yes; rk sa rotate trust --from new --yes
+        after_plan 'chown 998 "$pki/sa.key"' sa rotate sign --from new
         [ "$(stat -c %u "$pki/sa.key")" = 0 ]"#;
     with_stick("ext4", script);
 }
@@ -306,5 +310,12 @@ fn refresh_copies_no_key_from_the_file_of_the_ca() {
         cat "$pki/ca.crt" "$pki/ca.key" >root/both; sed -i 's,authority-data.*,authority: /both,' "$pki/../admin.conf"
         rk kubeconfig refresh --yes | grep refreshed
         sed -n 's/.*authority-data: //p' root/root/.kube/config | base64 -d | cmp - "$pki/ca.crt""#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_ca_that_was_exchanged_after_the_plan_signs_nothing() {
+    let script = r#"after_plan 'cp "$pki"/ca.* "$pki/etcd"' run --all --only etcd-peer >said 2>&1 || true
+        tr -s ' \n' ' ' <said | grep 'etcd/ca.key was changed by another process'"#;
     with_stick("ext4", script);
 }

@@ -436,6 +436,24 @@ mod tests {
     }
 
     #[test]
+    fn a_link_of_a_user_does_not_lead_root_to_his_process() {
+        use std::os::unix::process::CommandExt as _;
+        use std::process::{Command, Stdio};
+        let mut his = Command::new("cat")
+            .uid(1000)
+            .stdin(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let home = tempfile::tempdir().unwrap();
+        let link = home.path().join("key");
+        symlink(format!("/proc/{}/comm", his.id()), &link).unwrap();
+        lchown(&link, Some(1000), None).unwrap();
+        let read = Disk::open(Path::new("/")).unwrap().read(&Place::File(link));
+        his.wait().unwrap();
+        assert!(matches!(read, Ok(Observed::Unknown(_))));
+    }
+
+    #[test]
     fn an_acl_that_lets_a_user_write_counts() {
         let root = tempfile::tempdir().unwrap();
         let file = root.path().join("file");

@@ -18,6 +18,7 @@ use rustix::process::geteuid;
 
 use super::descriptor::file_type;
 use super::retry;
+use super::rights::PROC;
 
 /// The error for a link of another user that leads out of his directories.
 pub(super) const ESCAPES: Errno = Errno::XDEV;
@@ -83,7 +84,11 @@ pub(super) fn confined(
     path: &Path,
     mut owners: Vec<u32>,
 ) -> Result<OwnedFd, Errno> {
-    let parents = descend(root, path, |_, stat| {
+    // A user owns the directories of his processes, and can make their files and links seem to be root's.
+    let mut is_by_process = false;
+    let parents = descend(root, path, |file, stat| {
+        is_by_process |=
+            !owners.is_empty() && rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == PROC);
         if file_type(stat) == FileType::Symlink {
             owners.extend(other_owner(stat));
         }
@@ -94,7 +99,7 @@ pub(super) fn confined(
             .iter()
             .map(|(_, directory)| directory.as_fd());
         let is_his = |directory| rustix::fs::fstat(directory).is_ok_and(|stat| stat.st_uid == uid);
-        if !inside.chain([root]).any(is_his) {
+        if is_by_process || !inside.chain([root]).any(is_his) {
             return Err(ESCAPES);
         }
     }
