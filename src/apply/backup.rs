@@ -48,6 +48,9 @@ pub struct Manifest {
     /// User and group of the directories that are not root's.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub owners: BTreeMap<String, (u32, u32)>,
+    /// Their ACLs, as extended attributes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub attributes: BTreeMap<String, BTreeMap<String, String>>,
     /// The files that are not included, with the reason for each.
     pub left_out: BTreeMap<String, String>,
 }
@@ -112,6 +115,7 @@ impl Backup {
             entries: collector.entries,
             directories: collector.directories,
             owners: collector.owners,
+            attributes: collector.attributes,
             left_out: collector.left_out,
         };
         Ok(Self {
@@ -273,6 +277,7 @@ struct Collector<'a> {
     files: BTreeMap<String, Zeroizing<Vec<u8>>>,
     directories: BTreeMap<String, u32>,
     owners: BTreeMap<String, (u32, u32)>,
+    attributes: BTreeMap<String, BTreeMap<String, String>>,
     left_out: BTreeMap<String, String>,
     real: BTreeSet<PathBuf>,
 }
@@ -286,6 +291,7 @@ impl<'a> Collector<'a> {
             files: BTreeMap::new(),
             directories: BTreeMap::new(),
             owners: BTreeMap::new(),
+            attributes: BTreeMap::new(),
             left_out: BTreeMap::new(),
             real: BTreeSet::new(),
         }
@@ -444,10 +450,14 @@ impl<'a> Collector<'a> {
             .real_path(directory)?
             .unwrap_or_else(|| directory.to_path_buf());
         if let Observed::Present(meta) = self.disk.metadata(&real)? {
+            let attributes = self.disk.directory_attributes(&real);
             // Without the link, a restore creates the directory under its other name.
             for name in [&real, directory].map(|path| path.display().to_string()) {
                 if (meta.uid, meta.gid) != (0, 0) {
                     self.owners.insert(name.clone(), (meta.uid, meta.gid));
+                }
+                if !attributes.is_empty() {
+                    self.attributes.insert(name.clone(), attributes.clone());
                 }
                 self.directories.insert(name, meta.mode);
             }

@@ -754,6 +754,7 @@ mod tests {
             },
             directories: BTreeMap::new(),
             owners: BTreeMap::new(),
+            attributes: BTreeMap::new(),
             remaining: Vec::new(),
             downtime_seconds: 0,
             keys: Vec::new(),

@@ -44,6 +44,8 @@ pub enum Event {
         took_ms: u64,
     },
     Issued(String),
+    /// The backup lacks a file: its path, and why.
+    LeftOut(String),
     /// A condition is not reached yet, and why.
     Waiting {
         who: String,
@@ -462,6 +464,12 @@ fn make_parents(run: &Run, context: &ApplyContext, commit: &Commit) -> Result<()
             .copied()
             .unwrap_or(0o755);
         context.disk.make_directory(directory.as_ref(), bits)?;
+        // Before it gets its group, which would have all rights of the ACL's mask.
+        if let Some(attributes) = run.plan.attributes.get(directory) {
+            context
+                .disk
+                .set_directory_attributes(directory.as_ref(), attributes)?;
+        }
         if let Some(owner) = run.plan.owners.get(directory) {
             context
                 .disk

@@ -39,8 +39,9 @@ pub(super) fn defaults(text: &str) -> Result<clap::Command, String> {
             return Err(why);
         }
         if ALLOWED.split(' ').all(|allowed| allowed != flag) {
-            let why =
-                format!("has the key `{key}`, but consent belongs on the command line: --{flag}");
+            let why = format!(
+                "has the key `{key}`, but consent belongs on the command line, like all that does not describe a rescue: --{flag}"
+            );
             return Err(why);
         }
         let words = values(value).ok_or_else(|| {

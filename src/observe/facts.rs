@@ -429,7 +429,10 @@ pub(super) fn node_name(credentials: &[CredentialState], facts: &mut Facts) {
     if let Some(fact) = flag(facts, "flag:kubelet:hostname-override") {
         candidates.push((fact.value, fact.why));
     }
-    for credential in credentials.iter().filter(|one| one.id.starts_with(KUBELET)) {
+    for credential in credentials
+        .iter()
+        .filter(|one| one.id.contains(KUBELET) && !one.signer.is_empty())
+    {
         let cn = credential
             .cert()
             .and_then(|cert| cert.subject.common_name());

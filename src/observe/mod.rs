@@ -526,7 +526,11 @@ fn read_kubeconfig(
                 state.placement = Placement::Delegated { kubeconfig: at, to };
                 return Ok(());
             }
-            if !(writers.may_name(&at, &cert) && writers.may_name(&at, &key)) {
+            if let Some(file) = [&cert, &key]
+                .into_iter()
+                .find(|file| !writers.may_name(&at, file))
+            {
+                reader.changeable.borrow_mut().push((at, file.clone()));
                 state.chain = Observed::Unknown(OF_OTHERS.to_owned());
                 return Ok(());
             }
@@ -714,8 +718,7 @@ fn find_signer(credential: &mut CredentialState, authorities: &[AuthorityState],
     // The layout does not know the user of such a kubeconfig, and only the key shows that the certificate is its own.
     let has_subject =
         matches!(credential.placement, Placement::Pair { .. }) || credential.pairs() == Some(true);
-    let own = own.filter(|_| has_subject && writers.may_choose_ca(credential));
-    credential.external = own.is_none();
+    credential.external = !(own.is_some() && has_subject && writers.may_choose_ca(credential));
     credential.signer = match (own, credential.cert()) {
         (Some(authority), _) => authority.id.clone(),
         (None, Some(cert)) => cert.issuer.to_string(),

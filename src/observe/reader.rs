@@ -34,6 +34,8 @@ pub(super) struct Reader<'a> {
     objects: RefCell<BTreeMap<Place, Observed<Version>>>,
     /// The files with PEM blocks that Kubernetes does not read.
     odd: RefCell<BTreeSet<PathBuf>>,
+    /// Kubeconfigs that another account can change, each with a file of others that it names.
+    pub(super) changeable: RefCell<Vec<(PathBuf, PathBuf)>>,
     /// The configuration files besides manifests and units, each with the prefix of the facts that it can add.
     pub(super) configurations: RefCell<Vec<(PathBuf, String)>>,
 }
@@ -45,6 +47,7 @@ impl<'a> Reader<'a> {
             known: Arc::clone(known),
             objects: RefCell::default(),
             odd: RefCell::default(),
+            changeable: RefCell::default(),
             configurations: RefCell::default(),
         }
     }
@@ -78,7 +81,12 @@ impl<'a> Reader<'a> {
                 (Observed::Present(version), Observed::Unknown(why))
             },
         };
-        self.objects.borrow_mut().insert(at, version);
+        // Two CAs or credentials can have one file, and must not see two contents.
+        let digest = |seen: &Observed<Version>| seen.present().map(|version| version.sha256);
+        let now = digest(&version);
+        if digest(self.objects.borrow_mut().entry(at).or_insert(version)) != now {
+            return Ok(Observed::Unknown("changed while it was read".to_owned()));
+        }
         Ok(bytes)
     }
 
@@ -338,5 +346,24 @@ fn flatten<T>(bytes: Observed<Bytes>, parse: impl Fn(&[u8]) -> Observed<T>) -> O
         Observed::Absent => Observed::Absent,
         Observed::Unknown(why) => Observed::Unknown(why),
         Observed::Present(bytes) => parse(&bytes),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_has_one_content_in_one_look() {
+        let root = tempfile::tempdir().unwrap();
+        let disk = Disk::open(root.path()).unwrap();
+        let reader = Reader::new(&disk, &KnownFlags::default());
+        for (content, is_read) in [("first", true), ("first", true), ("second", false)] {
+            std::fs::write(root.path().join("ca"), content).unwrap();
+            assert_eq!(
+                reader.bytes(Path::new("/ca")).unwrap().present().is_some(),
+                is_read
+            );
+        }
     }
 }

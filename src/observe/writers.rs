@@ -28,20 +28,37 @@ impl Writers<'_> {
 
     /// Whether the account that can change the first file, if there is one, can also change the second.
     pub(super) fn decides(self, first: &Path, second: &Path) -> bool {
-        self.of(first)
-            .is_some_and(|rights| rights == Rights::Own || Some(rights) == self.of(second))
+        self.of(first).is_some_and(|rights| {
+            rights == Rights::Own
+                || self
+                    .of(second)
+                    .is_some_and(|other| rights.are_of_same(other))
+        })
     }
 
     /// Whether a run may read and replace a file because this kubeconfig or configuration names it.
     pub(super) fn may_name(self, naming: &Path, file: &Path) -> bool {
-        // Both lead from a directory of that account to any other.
-        let leads_out =
-            file.starts_with("/proc") || file.components().any(|part| part == Component::ParentDir);
-        self.of(naming) == Some(Rights::Own) || !leads_out && self.decides(naming, file)
+        // A path that begins in a directory of that account can end in any other.
+        let stays = || {
+            let mut parts = file.ancestors();
+            let real = parts.find_map(|part| {
+                Some(
+                    self.disk
+                        .real_path(part)
+                        .ok()??
+                        .join(file.strip_prefix(part).ok()?),
+                )
+            });
+            file.components().all(|part| part != Component::ParentDir)
+                && !self.disk.passes_processes(file)
+                && real.is_some_and(|real| self.decides(naming, &real))
+        };
+        self.of(naming) == Some(Rights::Own) || self.decides(naming, file) && stays()
     }
 
     /// Adds the configuration files by which another account can choose one of the `known` files although it cannot change that.
     pub(super) fn add_changeable(self, reader: &Reader, known: &[PathBuf], facts: &mut Facts) {
+        let mut changeable = reader.changeable.take();
         for (config, prefix) in reader.configurations.take() {
             let named = facts.iter().filter(|(key, _)| key.starts_with(&prefix));
             let named = named
@@ -54,12 +71,15 @@ impl Writers<'_> {
                 && self.has_other(&config)
                 && let Some(file) = used.iter().find(|file| !self.may_name(&config, file))
             {
-                facts.add(
-                    CHANGEABLE,
-                    config.display().to_string(),
-                    file.display().to_string(),
-                );
+                changeable.push((config, file.clone()));
             }
+        }
+        for (config, file) in changeable {
+            facts.add(
+                CHANGEABLE,
+                config.display().to_string(),
+                file.display().to_string(),
+            );
         }
     }
 

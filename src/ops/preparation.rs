@@ -40,6 +40,13 @@ pub(super) fn keep(
     let read = Backup::read(&run.dir, run_dir::BACKUP)?.unwrap_or_default();
     let again = Backup::unpack(&read).map_err(RescueError::Backup)?;
     again.compare(&target.disk).map_err(RescueError::Backup)?;
+    // Those of the layout are findings.
+    let left_out = backup.manifest.left_out.iter();
+    for (path, why) in
+        left_out.filter(|(path, _)| !inventory.objects.contains_key(&Place::File(path.into())))
+    {
+        (options.tell)(Event::LeftOut(format!("{path} {why}")));
+    }
     let files = backup.manifest.entries.len();
     let sha256 = Digest::of(packed);
     run.append(Body::Backup {

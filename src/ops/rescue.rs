@@ -9,6 +9,7 @@ use crate::apply::restart::ProcessController;
 use crate::apply::run_dir::{self, Run};
 use crate::apply::{self, ApplyContext, ApplyError, Event};
 use crate::diagnose::defect::RenewBefore;
+use crate::diagnose::finding;
 use crate::diagnose::remedy::Remedy;
 use crate::host::clock::{self};
 use crate::host::fs::StoreError;
@@ -284,6 +285,14 @@ fn plan_again(target: &Target, inventory: &Inventory, saved: &Plan) -> Result<Pl
     Ok(plan::plan(&then, &target.profile, &policy)?)
 }
 
+/// Refuses to back up files that another account has chosen: a restore would write there.
+pub(super) fn refuse_changeable(inventory: &Inventory) -> Result<(), RescueError> {
+    match finding::changeable(inventory) {
+        refusals if refusals.is_empty() => Ok(()),
+        refusals => Err(RescueError::Refused(refusals)),
+    }
+}
+
 /// Refuses if an earlier run stopped half-way.
 pub fn refuse_unfinished(target: &Target) -> Result<(), RescueError> {
     let Some(name) = runs::unfinished_run(target)? else {
@@ -319,6 +328,7 @@ pub fn execute(
     options: &RunOptions,
     archive: apply::Archive,
 ) -> Result<Done, RescueError> {
+    refuse_changeable(inventory)?;
     (options.tell)(Event::Working("making the backup"));
     let backup = Backup::collect(
         &target.disk,

@@ -16,6 +16,7 @@ use crate::ops::copies::{self, Elsewhere, Kept};
 use crate::ops::failure::RescueError;
 use crate::ops::origin::{self, Approval, Kind, Origin};
 use crate::ops::outage;
+use crate::ops::rescue;
 use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::cert::Cert;
@@ -31,6 +32,7 @@ pub fn make_backup(
     inventory: &Inventory,
     to: Option<Elsewhere>,
 ) -> Result<(Kept, Backup), RescueError> {
+    rescue::refuse_changeable(inventory)?;
     let name = run_dir::copy(&run_dir::name(inventory.at)?);
     if let Some(to) = to {
         let (kept, backup) = copies::write_backup(target, inventory, to, &name)?;
@@ -242,6 +244,7 @@ pub fn plan_restore(
         },
         directories: backup.manifest.directories.clone(),
         owners: backup.manifest.owners.clone(),
+        attributes: backup.manifest.attributes.clone(),
         remaining: Vec::new(),
         downtime_seconds: 0,
         keys: Vec::new(),
@@ -308,7 +311,9 @@ fn misnamed(path: &str, made: Utc) -> Option<&'static str> {
     let begun = name.strip_prefix("backup-").and_then(run_dir::begun);
     // The operator would read a time in it, too.
     if begun.is_none()
-        && (!name.is_ascii() || name.bytes().filter(u8::is_ascii_digit).count() >= 10)
+        && (!name.is_ascii()
+            || name.bytes().filter(u8::is_ascii_digit).count() >= 14
+            || name.contains("Z-"))
     {
         return (!name.contains(&made.compact())).then_some("another");
     }

@@ -91,7 +91,9 @@ impl Anchors {
     }
 
     fn is_former(&self, cert: &Cert) -> bool {
-        self.former.contains(&cert.key_digest())
+        // The file from which it was dropped may be that of another CA.
+        let mut signing = self.sets.iter().filter_map(|set| set.first());
+        self.former.contains(&cert.key_digest()) && signing.all(|ca| ca.spki != cert.spki)
     }
 }
 
@@ -150,6 +152,7 @@ mod tests {
         assert_eq!(compare(&dropped, &[&new, &old]), Copied::Former);
         assert_eq!(compare(&dropped, &[&new, &renewed]), Copied::Former);
         assert_eq!(compare(&dropped, &[&new]), Copied::Same);
+        assert_eq!(compare(&anchors(&[&new], &[&new]), &[&new]), Copied::Same);
     }
 
     #[test]

@@ -21,9 +21,9 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::diagnose::defect::{self, Defect, RenewBefore};
-use crate::diagnose::finding::{Code, Finding, Severity};
+use crate::diagnose::finding::{self, Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
-use crate::node::facts::{CHANGEABLE, Fact, USER};
+use crate::node::facts::USER;
 use crate::node::inventory::{
     AuthorityState, CredentialState, Inventory, KeyChange, Node, Placement, Scope,
 };
@@ -76,6 +76,9 @@ pub struct Plan {
     /// User and group of directories that are created, unless they are root's.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub owners: BTreeMap<String, (u32, u32)>,
+    /// Their ACLs, as extended attributes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub attributes: BTreeMap<String, BTreeMap<String, String>>,
     /// What the operator must do on the node afterwards, in restart order.
     pub remaining: Vec<Remaining>,
     /// For how many seconds the API server will probably not answer, as measured on an idle node.
@@ -308,7 +311,9 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
         draft.refuse(Code::Clock, "clock", error.to_string(), Remedy::SetClock);
     }
     draft.refuse_authorities(inventory);
-    draft.refuse_changeable(inventory);
+    if draft.is_changing() {
+        draft.refusals.extend(finding::changeable(inventory));
+    }
     if !draft.refusals.is_empty() {
         draft
             .refusals
@@ -350,6 +355,7 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
         phases: draft.phases,
         directories: BTreeMap::new(),
         owners: BTreeMap::new(),
+        attributes: BTreeMap::new(),
         remaining,
         downtime_seconds,
         keys: draft.keys,
@@ -555,7 +561,7 @@ fn meta_plan(
         Observed::Present(old)
             if is_new_ca_key
                 && old.meta.mode & 0o044 != 0
-                && !is_for_service(&old.meta)
+                && !is_for_service(&old.meta, inventory.authority(credential).is_some())
                 && inventory.scope != Scope::Secrets =>
         {
             MetaPlan::Create {
@@ -568,11 +574,11 @@ fn meta_plan(
     }
 }
 
-/// Whether only the group of a service can read a file besides its owner.
-fn is_for_service(meta: &Meta) -> bool {
+/// Whether only the group of a service can read a key besides its owner. Two services share the key of tokens, none that of a CA.
+fn is_for_service(meta: &Meta, is_ca: bool) -> bool {
     // 100 is `users`.
     meta.mode & 0o004 == 0
-        && meta.gid < FIRST_USER
+        && (meta.gid == 0 || !is_ca && meta.gid < FIRST_USER)
         && meta.gid != 100
         && !meta.attributes.contains_key("system.posix_acl_access")
 }
@@ -692,18 +698,6 @@ impl Draft {
         let replacements = authority.crowded.iter().map(replacement).collect();
         self.replace(&authority.id, replacements, inventory);
         self.changed.push(authority.id.clone());
-    }
-
-    /// Refuses to replace files that another account may have chosen.
-    fn refuse_changeable(&mut self, inventory: &Inventory) {
-        let config = inventory.facts.first(CHANGEABLE);
-        if let Some(Fact { value, why }) = config.filter(|_| self.is_changing()) {
-            let text = format!(
-                "another account can change {value}, and so choose the files that are replaced, such as {why}"
-            );
-            let remedy = "let only root change it and its directories, then check the paths in it";
-            self.refuse(Code::ForeignOwner, "configuration", text, remedy);
-        }
     }
 
     /// Plans one phase of a rotation, and changes the inventory to the state after it.

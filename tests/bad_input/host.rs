@@ -334,12 +334,35 @@ fn is_changed_by_run(script: &str, path: &str) -> bool {
 
 #[test]
 fn the_owner_of_a_kubeconfig_does_not_choose_the_files_that_a_run_replaces() {
-    for key in ["/etc/shadow", "/home/jane/../../etc/shadow"] {
+    for key in [
+        "/etc/shadow",
+        "/home/jane/../../etc/shadow",
+        "/home/jane/of-root/shadow",
+        "/dev/p/$!/cwd/k",
+    ] {
+        let node = Node::real("p256", "expired");
         let script = format!(
-            "conf=etc/kubernetes/admin.conf; named /home/jane/c {key} $conf; chown 1000:1000 $conf"
+            r#"{HOOK}ln -s /etc home/jane/of-root; mkdir dev proc; ln -s /proc dev/p; mount -t proc none proc; mkfifo ready
+            setpriv --reuid 1000 sh -c "echo; exec tail -f --pid=$$ /dev/null" >ready 2>&1 & read -r _ <ready
+            mkdir -p ".${{PWD%/*}}"; ln -s /home/jane ".$PWD"
+            conf=etc/kubernetes/admin.conf; named /home/jane/c {key} $conf; chown 1000:1000 $conf
+            "$0" --root . backup create || "$0" --root . run --yes"#
         );
-        assert!(!is_changed_by_run(&script, "/etc/shadow"), "{key}");
+        other(
+            "unshare",
+            &["--mount", "sh", "-ec", &script, crate::harness::BINARY],
+            &node.root,
+        )
+        .exits(5)
+        .says("another account can change /etc/kubernetes/admin.conf");
     }
+}
+
+#[test]
+fn a_path_in_a_configuration_is_no_expression_of_the_layout() {
+    let script = "cp $pki/apiserver.crt etc/hook/c
+        printf 'tlsCertFile: /etc/hook/c\ntlsPrivateKeyFile: dir-of:/etc/shadow/x\n' >>var/lib/kubelet/config.yaml";
+    assert!(!is_changed_by_run(script, "/etc/shadow"));
 }
 
 #[test]
@@ -421,4 +444,21 @@ fn a_kubeconfig_of_root_can_name_its_files_by_a_path_that_goes_up() {
     let script = "cp $pki/apiserver-kubelet-client.crt etc/hook/c; cp $pki/apiserver-kubelet-client.key etc/hook/k
         named ../hook/c ../hook/k etc/kubernetes/admin.conf";
     assert!(is_changed_by_run(script, "/etc/hook/c"));
+}
+
+#[test]
+fn a_run_names_the_files_that_its_backup_lacks() {
+    let node = Node::real("p256", "expired");
+    other(
+        "sh",
+        &[
+            "-ec",
+            "cd etc/kubernetes; touch encryption.yaml; chown 1000 encryption.yaml",
+        ],
+        &node.root,
+    )
+    .exits(0);
+    node.run(&["run", "--yes"])
+        .exits(0)
+        .says("not in the backup: /etc/kubernetes/encryption.yaml can be changed by a user");
 }

@@ -319,3 +319,13 @@ fn a_ca_that_was_exchanged_after_the_plan_signs_nothing() {
         tr -s ' \n' ' ' <said | grep 'etcd/ca.key was changed by another process'"#;
     with_stick("ext4", script);
 }
+
+#[test]
+fn a_lost_directory_is_restored_with_its_acl() {
+    // Owner and user 100 may write, the group may not (`acl(5)`).
+    let script = r#"acl=0200000001000700ffffffff020007006400000004000500ffffffff10000700ffffffff20000000ffffffff
+        at="'$pki/etcd', 'system.posix_acl_access'"; python3 -c "import os; os.setxattr($at, bytes.fromhex('$acl'))"
+        rk backup create; rm -r "$pki/etcd"; rk backup restore root/var/lib/rescue-kit/backups/* --yes
+        python3 -c "import os; assert os.getxattr($at).hex() == '$acl'""#;
+    with_stick("ext4", script);
+}

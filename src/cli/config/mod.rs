@@ -59,7 +59,11 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
     }
     // Another relative path is below the root, which may well be a removable disk.
     if live || state_dir.is_absolute() {
-        refuse_foreign_place(&Path::new("/").join(state_dir))?;
+        let at = Path::new("/").join(state_dir);
+        // A bare chroot can have a disk of its own for `/var`.
+        if medium(&at)?.is_some_and(|on| on != Medium::Unknown || !at.starts_with("/var/lib")) {
+            refuse_foreign_place(&at)?;
+        }
     }
     Ok(Choice {
         root: global.root.clone(),

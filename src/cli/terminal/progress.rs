@@ -123,6 +123,7 @@ impl Progress {
         let (what, subject) = match event {
             Event::Converging { who, what, .. } => (*what, who.clone()),
             Event::Converged { who, seen, .. } => ("seen", format!("{who} {}", printable(seen))),
+            Event::LeftOut(what) => ("left_out", printable(what)),
             Event::Issued(step) => ("issued", step.clone()),
             Event::Waiting { who, why } => ("waiting", format!("{who}: {}", printable(why))),
             Event::Working(what) => ("working", (*what).to_owned()),
@@ -140,6 +141,10 @@ impl Progress {
             stderr(&format!("{line}\n"));
         }
         match event {
+            Event::LeftOut(_) if !matches!(self.mode, Mode::Json | Mode::Silent) => {
+                self.bar
+                    .suspend(|| stderr(&format!("not in the backup: {subject}\n")));
+            },
             Event::Converging { usual, .. } => {
                 self.bar
                     .set_message(format!("{what} {subject}, usually {usual} s"));
@@ -170,7 +175,7 @@ impl Progress {
                 self.line(&format!("waiting for {who}: {}", printable(why)));
             },
             Event::Working(what) => self.begin(what),
-            Event::Waiting { .. } => {},
+            Event::LeftOut(_) | Event::Waiting { .. } => {},
             Event::Converged { seen, took_ms, .. } => {
                 let action = self.action.take();
                 let took = format!("{}.{} s", took_ms / 1000, took_ms % 1000 / 100);

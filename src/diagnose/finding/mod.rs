@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::diagnose::ca_generations::{Generations, Position};
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::remedy::Remedy;
+use crate::node::facts::{CHANGEABLE, Fact};
 use crate::node::inventory::{
     AuthorityState, CredentialState, Found, FoundKind, Inventory, KeyPairState, Placement, Scope,
 };
@@ -669,7 +670,30 @@ fn file_findings(inventory: &Inventory, profile: &Profile) -> Vec<Finding> {
     for pair in &inventory.key_pairs {
         all.extend(mode_finding(&pair.id, &pair.private_path, 0o600, true));
     }
+    // It stops a run, not the node.
+    all.extend(changeable(inventory).into_iter().map(|one| Finding {
+        severity: Severity::Warning,
+        ..one
+    }));
     all
+}
+
+/// The files by which another account can choose what is backed up and replaced.
+pub fn changeable(inventory: &Inventory) -> Vec<Finding> {
+    let of = |Fact { value, why }: &Fact| {
+        let text = format!(
+            "another account can change {value}, and so choose the files that are replaced, such as {why}"
+        );
+        let remedy = "let only root change it and its directories, keep it readable for its component, and check the paths in it";
+        finding(
+            Code::ForeignOwner,
+            Severity::Critical,
+            "configuration",
+            text,
+            remedy,
+        )
+    };
+    inventory.facts.all(CHANGEABLE).iter().map(of).collect()
 }
 
 fn mode_findings(

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::path::PathBuf;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use rustix::fs::XattrFlags;
 use rustix::io::Errno;
 
-use super::retry;
+use super::{StoreError, retry};
 
 /// Attributes that belong to one inode or one content. The security label is set on its own.
 const NOT_COPIED: [&str; 5] = [
@@ -26,6 +27,16 @@ const MOST_BYTES: usize = 128 << 10;
 pub(super) struct AttributeError {
     pub(super) name: String,
     pub(super) source: Errno,
+}
+
+impl AttributeError {
+    pub(super) fn of(self, path: PathBuf) -> StoreError {
+        StoreError::Attribute {
+            path,
+            name: self.name,
+            source: self.source.into(),
+        }
+    }
 }
 
 /// The attributes of an open file that a replacement keeps, with their values in Base64.

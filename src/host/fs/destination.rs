@@ -15,7 +15,7 @@ use rustix::process::geteuid;
 use super::descriptor::{file_type, open_noatime, sync_directory};
 use super::directory::with_full_mode;
 use super::disk::Disk;
-use super::rights::{PROC, Rights, mounter};
+use super::rights::{Rights, is_of_process, mounter};
 use super::rundir::RunDir;
 use super::walk::{HANDLE, read_link, walk_with};
 use super::{StoreError, failed, retry};
@@ -200,7 +200,7 @@ fn nearest(path: &Path) -> Result<Option<OwnedFd>, StoreError> {
         if file_type(stat) == FileType::Symlink {
             has_detour |= is_detour(file);
             is_carried |= Medium::of(file).is_some();
-            is_by_proc |= rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == PROC);
+            is_by_proc |= is_of_process(file);
         }
         last = Some(rustix::io::fcntl_dupfd_cloexec(file, 0));
     });

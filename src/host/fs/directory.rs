@@ -1,5 +1,6 @@
 //! Creates and removes directories, sets their times, and checks free space and write permission.
 
+use std::collections::BTreeMap;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -11,7 +12,7 @@ use rustix::process::geteuid;
 use super::descriptor::{entries, sync_directory, time, timestamps};
 use super::disk::{Disk, check};
 use super::walk::ESCAPES;
-use super::{StoreError, failed, retry};
+use super::{StoreError, attributes, failed, retry};
 use crate::node::location::FileTime;
 
 /// Calls `make` without a umask. Files of other threads are not affected, because each is created with its own mode.
@@ -101,6 +102,30 @@ impl Disk {
             }
         }
         Ok(new)
+    }
+
+    /// The ACLs of a directory; none if they cannot be read.
+    pub fn directory_attributes(&self, directory: &Path) -> BTreeMap<String, String> {
+        let open = self.open_directory(directory).ok();
+        let mut all = open
+            .and_then(|open| attributes::read(open.as_fd()).ok())
+            .unwrap_or_default();
+        all.retain(|name, _| name.starts_with("system.posix_acl_"));
+        all
+    }
+
+    /// Gives them to a new directory. One with files stays as it is.
+    pub fn set_directory_attributes(
+        &self,
+        directory: &Path,
+        wanted: &BTreeMap<String, String>,
+    ) -> Result<(), StoreError> {
+        let open = self.open_directory(directory)?;
+        if !entries(&open, directory)?.is_empty() {
+            return Ok(());
+        }
+        attributes::set(&open, wanted).map_err(|error| error.of(directory.to_path_buf()))?;
+        sync_directory(open.as_fd(), directory)
     }
 
     /// Sets user and group of a new directory. One with files stays as it is: another user may have moved it there.

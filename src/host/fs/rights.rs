@@ -75,6 +75,16 @@ impl Rights {
         }
     }
 
+    /// Whether both are of one account, whatever groups its files have.
+    pub fn are_of_same(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::User { uid, .. }, Self::User { uid: theirs, .. }) if uid != NOBODY => {
+                uid == theirs
+            },
+            _ => self == other,
+        }
+    }
+
     /// Notes that a path leads through this directory, link or file. The first user who can change the rest of the path counts.
     pub(super) fn pass(&mut self, file: BorrowedFd<'_>, stat: &Stat, trusted: u32) {
         // In a sticky directory such as `/tmp`, nobody can move what belongs to others.
@@ -136,6 +146,10 @@ pub(super) fn refuse_processes(file: BorrowedFd<'_>) -> Result<(), Errno> {
         return Err(Errno::ACCESS);
     }
     Ok(())
+}
+
+pub(super) fn is_of_process(file: BorrowedFd<'_>) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == PROC)
 }
 
 /// The user who mounted the file system of a file, if it is a program (FUSE), which can say anything about owners and modes.
@@ -206,6 +220,13 @@ impl Disk {
                 uid,
             }),
         }
+    }
+
+    /// Whether a path leads through the kernel's files about processes, where a user can aim links that seem to be root's.
+    pub fn passes_processes(&self, path: &Path) -> bool {
+        let mut passes = false;
+        let end = walk_with(self.handle(), path, |file, _| passes |= is_of_process(file));
+        passes || !matches!(end, Ok(_) | Err(Errno::NOENT | Errno::NOTDIR))
     }
 
     /// Returns the rights of the user who can add files to a directory.

@@ -18,7 +18,7 @@ use rustix::process::geteuid;
 
 use super::descriptor::file_type;
 use super::retry;
-use super::rights::PROC;
+use super::rights::is_of_process;
 
 /// The error for a link of another user that leads out of his directories.
 pub(super) const ESCAPES: Errno = Errno::XDEV;
@@ -87,8 +87,7 @@ pub(super) fn confined(
     // A user owns the directories of his processes, and can make their files and links seem to be root's.
     let mut is_by_process = false;
     let parents = descend(root, path, |file, stat| {
-        is_by_process |=
-            !owners.is_empty() && rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == PROC);
+        is_by_process |= !owners.is_empty() && is_of_process(file);
         if file_type(stat) == FileType::Symlink {
             owners.extend(other_owner(stat));
         }

@@ -90,8 +90,8 @@ impl Profile {
             };
             let key = rest.split(':').next().unwrap_or(rest);
             let at = CredentialAt::Pair {
-                cert: OneOrMany::One(cert.to_owned()),
-                key: OneOrMany::One(key.to_owned()),
+                cert: literal(cert.to_owned()),
+                key: literal(key.to_owned()),
             };
             let breaks = "clients of that name refuse the API server";
             let id = self.add_credential("sni", cert, at, "server", breaks);
@@ -123,7 +123,7 @@ impl Profile {
             .collect();
         for path in paths {
             let at = CredentialAt::Kubeconfig {
-                kubeconfig: OneOrMany::One(path.clone()),
+                kubeconfig: literal(path.clone()),
             };
             let breaks = "the API server cannot call that webhook";
             let id = self.add_credential("webhook", &path, at, "client", breaks);
@@ -249,6 +249,12 @@ impl Profile {
     }
 }
 
+/// A path from a node's file as a source of the profile; empty if it would be read as an expression.
+fn literal(path: String) -> OneOrMany {
+    let is_expression = path.contains('{') || !path.starts_with('/') && path.contains(':');
+    OneOrMany::One(if is_expression { String::new() } else { path })
+}
+
 fn is_plain(name: &str) -> bool {
     name.len() <= LONGEST_ID && name.chars().all(is_plain_char)
 }
@@ -264,12 +270,12 @@ fn own_files(component: &str, facts: &Facts) -> BTreeMap<String, CredentialAt> {
         Some(fact.value.clone())
     };
     let logins = KUBECONFIGS.iter().filter_map(told).map(|path| {
-        let kubeconfig = OneOrMany::One(path.clone());
+        let kubeconfig = literal(path.clone());
         (path, CredentialAt::Kubeconfig { kubeconfig })
     });
     let cert = CERTIFICATES.iter().find_map(told);
     let pair = cert.zip(KEYS.iter().find_map(told)).map(|(path, key)| {
-        let (cert, key) = (OneOrMany::One(path.clone()), OneOrMany::One(key));
+        let (cert, key) = (literal(path.clone()), literal(key));
         (path, CredentialAt::Pair { cert, key })
     });
     logins.chain(pair).collect()

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use crate::host::cri::{Cri, CriError};
 use crate::host::etcd::Etcd;
-use crate::host::fs::Disk;
+use crate::host::fs::{Disk, Rights};
 use crate::host::https::{Client, Endpoint};
 use crate::host::kube::Kube;
 use crate::host::tls::ClientIdentity;
 use crate::node::inventory::{CredentialError, CredentialState, Inventory, Placement};
 use crate::node::kubeconfig::{Kubeconfig, Material};
 use crate::node::location::{Blob, Observed, Place};
-use crate::node::profile::{Consumer, Profile, Role};
+use crate::node::profile::{Consumer, ETCD_CAS, Profile, Role};
 use crate::pki::cert::{Cert, CertError};
 use crate::pki::key::PrivateKey;
 use crate::pki::pem::PemError;
@@ -194,10 +194,18 @@ impl<'a> Access<'a> {
         Ok(leaf.ok_or(CertError::Pem(PemError::Empty))?)
     }
 
-    /// The certificates of each CA, read from its file.
+    /// The certificates of each CA, read from its file. Not etcd's if its account can change the file: it could add any CA to the copies in the API.
     pub fn anchors(&self) -> Vec<Vec<Cert>> {
+        let owner = self.disk.owner_of_layout(&self.profile.anchor).unwrap_or(0);
         let authorities = self.inventory.authorities.iter();
         authorities
+            .filter(|known| {
+                !ETCD_CAS.contains(&known.id.as_str())
+                    || matches!(
+                        self.disk.rights_at(&known.cert_path, owner),
+                        Ok(Rights::Own)
+                    )
+            })
             .filter_map(|known| self.certs(&known.cert_path).ok())
             .collect()
     }

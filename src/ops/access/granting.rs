@@ -35,6 +35,7 @@ pub(super) fn begin_access(
         phases: Phases::default(),
         directories: BTreeMap::new(),
         owners: BTreeMap::new(),
+        attributes: BTreeMap::new(),
         remaining: Vec::new(),
         downtime_seconds: 0,
         keys: Vec::new(),

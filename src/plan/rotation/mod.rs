@@ -112,6 +112,16 @@ pub(super) fn turn(
     let Some(generations) = Generations::of(authority) else {
         return refuse("cannot be read", "restore it from a backup");
     };
+    if inventory
+        .key_pairs
+        .iter()
+        .any(|pair| pair.public_path == authority.cert_path)
+    {
+        return refuse(
+            "also verifies the tokens of service accounts",
+            "first give the API server a file of public keys: --service-account-key-file",
+        );
+    }
     let seen = OnNode {
         authority,
         generations,
@@ -302,8 +312,11 @@ impl OnNode<'_> {
                 leaf.id,
                 leaf.path().display()
             );
-            let hint =
-                "issue it anew: rescue-kit ca rotate sign --from DIR, or rescue-kit csr generate";
+            let hint = if leaf.external {
+                "replace it by hand; or check it, let only root change its files, and repeat the phase sign"
+            } else {
+                "issue it anew: rescue-kit ca rotate sign --from DIR, or rescue-kit csr generate"
+            };
             return refuse(text, hint);
         }
         let chain: Vec<Cert> = stays.iter().map(|cert| (*cert).clone()).collect();

@@ -284,6 +284,7 @@ fn plan(before: &Inventory, old: &Cert) -> Plan {
         },
         directories: BTreeMap::new(),
         owners: BTreeMap::new(),
+        attributes: BTreeMap::new(),
         downtime_seconds: 0,
         keys: Vec::new(),
         policy: plan::Policy::default(),

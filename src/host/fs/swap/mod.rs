@@ -255,11 +255,7 @@ impl Draft<'_> {
     }
 
     fn set_attributes(&self, file: &OwnedFd) -> Result<(), StoreError> {
-        attributes::set(file, &self.meta.attributes).map_err(|error| StoreError::Attribute {
-            path: self.path(),
-            name: error.name,
-            source: error.source.into(),
-        })
+        attributes::set(file, &self.meta.attributes).map_err(|error| error.of(self.path()))
     }
 
     /// Never sets the set-ID bits. No file of a cluster has them, and an edited journal could make a program with root's rights.
