@@ -9,6 +9,7 @@ use crate::node::facts::{Fact, Facts};
 use crate::node::kubeconfig::{Kubeconfig, KubeconfigError, Material};
 use crate::node::live_state::Live;
 use crate::node::location::{Meta, Observed, Place, Version};
+use crate::node::profile::ETCD_CAS;
 use crate::pki::cert::{Cert, CertError};
 use crate::pki::digest::Digest;
 use crate::pki::key::{KeyAlgorithm, KeyError, KeyForm, PrivateKey};
@@ -465,9 +466,7 @@ impl Inventory {
     /// Adds what earlier phases of rotations changed, oldest first. The files alone do not always show which key is the new one: public
     /// keys have no dates, and a company's CA can be older than the cluster's.
     pub fn add_rotations(&mut self, changes: &[KeyChange]) {
-        let mut trusted = Vec::new();
-        let mut new_key = |keys: Vec<Digest>| {
-            trusted.extend(&keys);
+        let new_key = |keys: Vec<Digest>| {
             let is_unfinished =
                 |change: &&KeyChange| change.after.iter().all(|key| keys.contains(key));
             changes
@@ -482,6 +481,12 @@ impl Inventory {
         for pair in &mut self.key_pairs {
             pair.new_key = new_key(pair.trusted_keys());
         }
+        // The account of etcd can add a former CA of the cluster to its own file.
+        let cas = self
+            .authorities
+            .iter()
+            .filter(|ca| !ETCD_CAS.contains(&ca.id.as_str()));
+        let trusted: Vec<Digest> = cas.flat_map(AuthorityState::trusted_keys).collect();
         let removed = changes.iter().flat_map(KeyChange::removed);
         self.former_keys = removed.filter(|key| !trusted.contains(key)).collect();
     }

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use crate::host::fs::StoreError;
 use crate::host::fs::disk::Disk;
 use crate::host::{parallel, systemd};
-use crate::node::facts::Facts;
+use crate::node::facts::{CHANGEABLE, Facts};
 use crate::node::inventory::{
     AuthorityState, CredentialState, Inventory, KeyChange, KeyFacts, KeyPairState, KubeconfigState,
     Node, Placement, Scope, WantedName,
@@ -60,16 +60,28 @@ pub struct ObserveOptions {
     pub depth: Depth,
     /// What earlier looks parsed.
     pub known: KnownFlags,
+    /// The files of other accounts that added to the profile, each with a file that it named. They may say something else by now.
+    pub changeable: Vec<(PathBuf, PathBuf)>,
 }
 
 /// Returns the profile with what this node's components read besides the files of its layout.
-pub fn complete(disk: &Disk, profile: Profile, known: &KnownFlags) -> Result<Profile, StoreError> {
-    let reader = Reader::new(disk, known);
+pub fn complete(
+    disk: &Disk,
+    profile: Profile,
+    look: &mut ObserveOptions,
+) -> Result<Profile, StoreError> {
+    let reader = Reader::new(disk, &look.known);
     let mut facts = Facts::default();
     facts::from_component(&reader, &profile, facts::KUBELET, &mut facts)?;
     let profile = profile.with_manifests_of(&facts);
     facts::from_others(&reader, &profile, &mut facts)?;
-    Ok(profile.with_discovered(&facts))
+    let profile = profile.with_discovered(&facts);
+    let discovered = profile.discovered_files();
+    if !discovered.is_empty() {
+        let owner = disk.owner_of_layout(&profile.anchor)?;
+        look.changeable = Writers { disk, owner }.changeable(&reader, &discovered, &facts);
+    }
+    Ok(profile)
 }
 
 /// Returns the inventory of a node. `rotations` reads what earlier runs did to its keys, and is called only if that matters.
@@ -132,7 +144,17 @@ pub fn observe(
         id: identity(&reader, &facts, &authorities)?,
     };
     let known = reader.paths();
-    writers.add_changeable(&reader, &known, &mut facts);
+    let changeable = writers.changeable(&reader, &known, &facts).into_iter();
+    for (config, file) in changeable
+        .chain(look.changeable.clone())
+        .collect::<BTreeMap<_, _>>()
+    {
+        facts.add(
+            CHANGEABLE,
+            config.display().to_string(),
+            file.display().to_string(),
+        );
+    }
     if !disk.is_live() {
         inputs::missing(&reader, &profile.anchor, &known, &mut facts)?;
         inputs::other_cas(&reader, &authorities, &credentials, &mut facts)?;

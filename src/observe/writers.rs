@@ -4,7 +4,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use crate::host::fs::{Disk, Rights};
-use crate::node::facts::{CHANGEABLE, Facts};
+use crate::node::facts::Facts;
 use crate::node::inventory::{AuthorityState, CredentialState};
 use crate::observe::reader::Reader;
 use crate::pki::crypto;
@@ -56,8 +56,13 @@ impl Writers<'_> {
         self.of(naming) == Some(Rights::Own) || self.decides(naming, file) && stays()
     }
 
-    /// Adds the configuration files by which another account can choose one of the `known` files although it cannot change that.
-    pub(super) fn add_changeable(self, reader: &Reader, known: &[PathBuf], facts: &mut Facts) {
+    /// The configuration files by which another account can choose one of the `known` files although it cannot change that.
+    pub(super) fn changeable(
+        self,
+        reader: &Reader,
+        known: &[PathBuf],
+        facts: &Facts,
+    ) -> Vec<(PathBuf, PathBuf)> {
         let mut changeable = reader.changeable.take();
         for (config, prefix) in reader.configurations.take() {
             let named = facts.iter().filter(|(key, _)| key.starts_with(&prefix));
@@ -74,13 +79,7 @@ impl Writers<'_> {
                 changeable.push((config, file.clone()));
             }
         }
-        for (config, file) in changeable {
-            facts.add(
-                CHANGEABLE,
-                config.display().to_string(),
-                file.display().to_string(),
-            );
-        }
+        changeable
     }
 
     /// Whether the files of a credential that only flags name may say which CA renews it. Everybody can copy a certificate, and a user may

@@ -120,7 +120,7 @@ impl Target {
         let is_there =
             |path: &str| !matches!(target.disk.kind(Path::new(path)), Ok(Observed::Absent));
         let profile = target.profile.on_node(is_there);
-        target.profile = observe::complete(&target.disk, profile, &target.look.known)?;
+        target.profile = observe::complete(&target.disk, profile, &mut target.look)?;
         Ok(target)
     }
 
@@ -155,6 +155,7 @@ impl Target {
             search: true,
             depth: Depth::Running,
             known: KnownFlags::default(),
+            changeable: Vec::new(),
         };
         Ok(Self {
             disk,

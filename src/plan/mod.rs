@@ -540,13 +540,14 @@ fn meta_plan(
         && inventory
             .credential(credential)
             .is_some_and(|old| old.key.present().is_none());
-    // A user may have made the file where a key was missing, as in `/tmp`.
+    // A user may have made the file that a kubeconfig names, as in `/tmp`.
     let is_unproved_key = parts
         .iter()
         .any(|(slot, _)| matches!(slot, Slot::Key | Slot::Pem))
-        && inventory
-            .credential(credential)
-            .is_some_and(|old| old.anchor.is_none() || old.pairs() != Some(true));
+        && inventory.credential(credential).is_some_and(|old| {
+            matches!(old.placement, Placement::Referenced { .. })
+                && (old.anchor.is_none() || old.pairs() != Some(true))
+        });
     match expect {
         Observed::Present(old) if is_unproved_key && old.meta.uid >= FIRST_USER => {
             MetaPlan::Create { mode, owner }
@@ -561,7 +562,7 @@ fn meta_plan(
         Observed::Present(old)
             if is_new_ca_key
                 && old.meta.mode & 0o044 != 0
-                && !is_for_service(&old.meta, inventory.authority(credential).is_some())
+                && !is_for_service(&old.meta, inventory)
                 && inventory.scope != Scope::Secrets =>
         {
             MetaPlan::Create {
@@ -574,13 +575,18 @@ fn meta_plan(
     }
 }
 
-/// Whether only the group of a service can read a key besides its owner. Two services share the key of tokens, none that of a CA.
-fn is_for_service(meta: &Meta, is_ca: bool) -> bool {
-    // 100 is `users`.
+/// Whether only a group can read a key besides its owner, and that is root's or needed by a component that signs.
+fn is_for_service(meta: &Meta, inventory: &Inventory) -> bool {
+    let needs_group = |component: &str| {
+        let user = inventory.facts.first(&format!("{USER}{component}"));
+        user.is_some_and(|user| user.value != "0" && user.value != meta.uid.to_string())
+    };
     meta.mode & 0o004 == 0
-        && (meta.gid == 0 || !is_ca && meta.gid < FIRST_USER)
-        && meta.gid != 100
         && !meta.attributes.contains_key("system.posix_acl_access")
+        && (meta.gid == 0
+            || ["kube-apiserver", "kube-controller-manager"]
+                .into_iter()
+                .any(needs_group))
 }
 
 fn in_restart_order<'a>(inventory: &'a Inventory, profile: &Profile) -> Vec<&'a CredentialState> {

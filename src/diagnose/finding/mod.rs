@@ -551,6 +551,10 @@ fn credential_findings(
         let signer = inventory.authority(&credential.signer);
         let remedy = match defect {
             _ if credential.external => match signer {
+                // Only a flag names it, and its files do not show that it may be renewed.
+                Some(ca) if !ca.is_elsewhere() && profile.credential.get(&credential.id).is_some_and(|rule| rule.signer.is_empty()) => {
+                    "check that it is the right one and has its key, and let only root change its files; then: rescue-kit run".into()
+                },
                 Some(_) => "request a new one from the CA that issued it".into(),
                 None => format!(
                     "request a new one from the CA that issued it: {}",

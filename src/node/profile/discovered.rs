@@ -2,7 +2,7 @@
 //! name, and static pods that mount single files.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use indexmap::IndexMap;
 
@@ -73,6 +73,21 @@ impl Profile {
         self.add_own_files(facts);
         self.add_pods(facts);
         self
+    }
+
+    /// The files of the credentials that were added.
+    pub fn discovered_files(&self) -> Vec<PathBuf> {
+        let added = self.credential.values().filter(|one| one.signer.is_empty());
+        let places = added.flat_map(|one| match &one.at {
+            CredentialAt::Pair { cert, key } => vec![cert, key],
+            CredentialAt::Kubeconfig { kubeconfig: at } | CredentialAt::Pem { pem: at, .. } => {
+                vec![at]
+            },
+        });
+        places
+            .flat_map(OneOrMany::sources)
+            .map(PathBuf::from)
+            .collect()
     }
 
     /// The certificates that the API server serves for certain names: `--tls-sni-cert-key=CERT,KEY[:NAMES]`.

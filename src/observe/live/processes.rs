@@ -151,7 +151,11 @@ fn of_pod(
     all: &[Container],
     cri: &mut Cri,
 ) -> (Observed<Identity>, String) {
-    let Some(newest) = newest(name, node, all) else {
+    // One that was only created has neither a status nor a log; the one before says why it is needed.
+    let started = all
+        .iter()
+        .filter(|one| one.state != ContainerState::Created);
+    let Some(newest) = newest(name, node, started) else {
         return (Observed::Absent, "there is no container of it".to_owned());
     };
     let detail = cri.container(&newest.id).ok().flatten();
@@ -212,9 +216,9 @@ fn with_last_error(state: String, log: &str) -> String {
 pub(crate) fn newest<'a>(
     name: &str,
     node: Option<&str>,
-    all: &'a [Container],
+    all: impl IntoIterator<Item = &'a Container>,
 ) -> Option<&'a Container> {
-    let all = all.iter();
+    let all = all.into_iter();
     let own = all.filter(|one| one.namespace == "kube-system" && is_of(one, name, node));
     own.max_by_key(|one| (is_pod(&one.pod, name, node), one.created_ns))
 }
