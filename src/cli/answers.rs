@@ -10,7 +10,7 @@ use crate::node::profile::nearest;
 
 /// The flags that describe a rescue. The file travels between nodes, so it gives no consent, and names no key, credential or signer.
 const ALLOWED: &str = "all approve-serving backup-etcd backup-to ca ca-from ca-validity check cold-start color deadline despite-peers diff \
-    hold-controllers key key-algorithm max-validity no-input now only operator output profile progress reason renew-before restart \
+    hold-controllers key key-algorithm max-validity no-input now only operator output profile progress quiet reason renew-before restart \
     root san skip template ticket validity";
 
 /// Returns the command-line definition with the answers as default values.

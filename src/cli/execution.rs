@@ -253,7 +253,13 @@ fn summary(context: &Context, done: &Done) -> String {
     };
     let paint = &context.painter;
     let verdict = report::verdict::verdict(&done.verdict, paint);
+    let copy = |Copied { path, sha256 }: &Copied| {
+        format!("copy    {}\nsha256  {sha256}\n", path.display())
+    };
+    let copies: String = done.copies.iter().map(copy).collect();
     if context.global.quiet {
+        // An answers file can ask for both a copy and silence.
+        out.push_str(&copies);
         let is_good = report::verdict::headline(&done.verdict).1 == text::Tone::Good;
         return if is_good { out } else { out + &verdict };
     }
@@ -277,9 +283,7 @@ fn summary(context: &Context, done: &Done) -> String {
     ));
     out.push_str(&format!("sha256  {}\n", done.audit.sha256));
     out.push_str(&format!("signer  {}\n", done.audit.fingerprint));
-    for Copied { path, sha256 } in &done.copies {
-        out.push_str(&format!("copy    {}\nsha256  {sha256}\n", path.display()));
-    }
+    out.push_str(&copies);
     if done.may_undo {
         out.push_str(&format!(
             "undo    rescue-kit{} rollback {}\n",

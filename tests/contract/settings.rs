@@ -149,7 +149,7 @@ fn every_flag_of_run_has_a_variable() {
 }
 
 #[test]
-fn an_answers_file_takes_every_flag() {
+fn an_answers_file_takes_the_flags_of_a_rescue() {
     let node = Node::real("p256", "expired");
     let file = answers(
         &node,

@@ -329,3 +329,11 @@ fn a_lost_directory_is_restored_with_its_acl() {
         python3 -c "import os; assert os.getxattr($at).hex() == '$acl'""#;
     with_stick("ext4", script);
 }
+
+#[test]
+fn a_quiet_run_names_the_copy_of_its_backup() {
+    with_stick(
+        "ext4",
+        "rk run --all --yes --quiet --backup-to stick | grep '^copy'",
+    );
+}
