@@ -617,7 +617,9 @@ pub fn copies(log: &[Record]) -> Vec<Copied> {
         _ => None,
     };
     let all = log.iter().filter_map(copy);
-    all.filter(|copy| copy.path.is_absolute()).collect()
+    // The backup in the run's own directory has only a name.
+    all.filter(|copy| copy.path.components().count() > 1)
+        .collect()
 }
 
 pub fn meter(log: &[Record]) -> Option<&Meter> {
