@@ -1,13 +1,14 @@
 //! Finds who uses a TCP port of this host (`proc(5)`).
 
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
-use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket, socket_with, sockopt};
 
 use crate::host::fs::rights::FIRST_USER;
 use crate::pki::name::printable;
@@ -17,6 +18,9 @@ const LISTEN: &str = "0A";
 
 /// How long to search for the process: any user can have thousands, each with as many open files.
 const SEARCH: Duration = Duration::from_secs(1);
+
+/// The ports that `bindresvport(3)` gives to clients.
+const RESERVED: std::ops::Range<u16> = 600..1024;
 
 /// Who listens on a port.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -61,15 +65,41 @@ pub fn is_held(at: SocketAddr) -> bool {
     bound == Err(Errno::ADDRINUSE)
 }
 
+/// Connects, if need be from a port that only root can have. A user who holds all others for a moment could make a server seem dead.
+pub fn connect(at: SocketAddr, within: Duration) -> io::Result<TcpStream> {
+    let exhausted = match TcpStream::connect_timeout(&at, within) {
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => error,
+        other => return other,
+    };
+    let (family, any) = match at {
+        SocketAddr::V4(_) => (AddressFamily::INET, Ipv4Addr::UNSPECIFIED.into()),
+        SocketAddr::V6(_) => (AddressFamily::INET6, Ipv6Addr::UNSPECIFIED.into()),
+    };
+    let socket = socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    if !RESERVED
+        .into_iter()
+        .any(|port| bind(&socket, &SocketAddr::new(any, port)).is_ok())
+    {
+        return Err(exhausted);
+    }
+    // Linux applies this to `connect`, too.
+    sockopt::set_socket_timeout(&socket, sockopt::Timeout::Send, Some(within))?;
+    match rustix::net::connect(&socket, &at) {
+        Ok(()) => Ok(socket.into()),
+        Err(Errno::INPROGRESS) => Err(ErrorKind::TimedOut.into()),
+        Err(error) => Err(error.into()),
+    }
+}
+
 /// Whether a program can still connect to another one on this machine: a user could hold all local ports.
 pub fn has_free_ports() -> bool {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let bound = socket(AddressFamily::INET, SocketType::STREAM, None)
         .and_then(|socket| bind(&socket, &any));
     // Ports that are held at another address can still be bound, but not used for a connection. Nothing listens on port 0.
-    let connected = std::net::TcpStream::connect_timeout(&any, Duration::from_millis(100));
+    let connected = TcpStream::connect_timeout(&any, Duration::from_millis(100));
     bound != Err(Errno::ADDRINUSE)
-        && !connected.is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable)
+        && !connected.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }
 
 /// Who listens on this port; `None` if nobody does.
@@ -176,6 +206,29 @@ mod tests {
         assert_eq!(on_port(port), None);
         drop(holder);
         assert!(soon(|| !is_held(every)));
+    }
+
+    #[test]
+    fn root_connects_while_others_hold_all_local_ports() {
+        if std::env::var_os("HAS_ONE_PORT").is_none() {
+            let script = r#"ip link set lo up; echo 20000 20000 >/proc/sys/net/ipv4/ip_local_port_range
+                HAS_ONE_PORT=1 "$0" root_connects_while_others_hold | grep ' 1 passed'"#;
+            let mut again = std::process::Command::new("unshare");
+            again
+                .args(["--net", "sh", "-ec", script])
+                .arg(std::env::current_exe().unwrap());
+            return assert!(again.output().unwrap().status.success());
+        }
+        let server = std::net::TcpListener::bind("127.0.0.1:2379").unwrap();
+        let _held = std::net::TcpListener::bind("127.9.9.9:20000").unwrap();
+        let (at, within) = (server.local_addr().unwrap(), Duration::from_secs(60));
+        assert!(!has_free_ports());
+        connect(at, within).unwrap();
+        drop(server);
+        assert_eq!(
+            connect(at, within).unwrap_err().kind(),
+            ErrorKind::ConnectionRefused
+        );
     }
 
     /// Any user can listen there.

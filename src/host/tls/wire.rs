@@ -23,7 +23,7 @@ impl Wire {
         let within = within.min(Duration::from_secs(24 * 3600));
         let deadline = Instant::now() + within;
         // `connect_timeout` refuses zero.
-        let stream = TcpStream::connect_timeout(&at, within.max(Duration::from_millis(1)));
+        let stream = crate::host::listener::connect(at, within.max(Duration::from_millis(1)));
         let stream = stream.map_err(|source| match source.kind() {
             ErrorKind::ConnectionRefused => TlsError::Refused { at },
             ErrorKind::TimedOut | ErrorKind::WouldBlock => TlsError::TimedOut { at, within },

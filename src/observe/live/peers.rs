@@ -18,30 +18,36 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) fn look(access: &Access, now: Utc) -> Vec<Member> {
     let mut members = members(access);
-    members.sort_by(|a, b| a.name.cmp(&b.name));
-    let anchors = anchors(access);
+    members.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
+    let anchors = &anchors(access);
     std::thread::scope(|scope| {
-        for member in members.iter_mut().filter(|member| !member.here) {
-            let (anchors, disk) = (&anchors, access.disk);
+        for (member, peer) in members.iter_mut().filter(|(member, _)| !member.here) {
             scope.spawn(move || {
-                member.state = match member.peer {
-                    Some(at) => state(at, disk, anchors, now),
+                member.state = match peer {
+                    Some(peer) => state(peer, anchors, now),
                     None => Outcome::Unchecked("has no address that is known".to_owned()),
                 };
             });
         }
     });
-    members
+    members.into_iter().map(|(member, _)| member).collect()
+}
+
+/// Where a peer URL leads, and the name that etcd expects in the certificate there.
+#[derive(Debug, PartialEq)]
+struct Peer {
+    at: SocketAddr,
+    name: San,
 }
 
 /// The members that etcd reports, which needs no quorum, or else those of `--initial-cluster`.
-fn members(access: &Access) -> Vec<Member> {
+fn members(access: &Access) -> Vec<(Member, Option<Peer>)> {
     let own = own_addresses(access);
     let told = from_peer_port(access).or_else(|| from_manifest(access));
     let told = told.unwrap_or_default();
     let is_own = |urls: &[String]| {
         let peer = urls.iter().find_map(|url| resolved(access.disk, url));
-        peer.is_some_and(|at| own.contains(&at.ip()))
+        peer.is_some_and(|peer| own.contains(&peer.at.ip()))
     };
     // After this node's address changed, etcd still lists its member at the old one: compare names instead.
     let moved = !told.iter().any(|member| is_own(&member.urls));
@@ -51,17 +57,18 @@ fn members(access: &Access) -> Vec<Member> {
         .map(|told| {
             let peer = told.urls.iter().find_map(|url| resolved(access.disk, url));
             let here = is_own(&told.urls) || is_named(&told.name);
-            Member {
+            let member = Member {
                 name: told.name_or_address(),
                 is_learner: told.is_learner,
                 here,
-                peer,
+                peer: peer.as_ref().map(|peer| peer.at),
                 state: if here {
                     Outcome::Pass
                 } else {
                     Outcome::Unchecked("was not asked".to_owned())
                 },
-            }
+            };
+            (member, peer)
         })
         .collect()
 }
@@ -124,7 +131,7 @@ fn own_addresses(access: &Access) -> Vec<IpAddr> {
     let own = facts.all("fact:addresses").iter();
     let own = own.filter_map(|fact| fact.value.parse().ok());
     let told = facts.all("flag:etcd:initial-advertise-peer-urls").iter();
-    own.chain(told.filter_map(|fact| Some(resolved(access.disk, &fact.value)?.ip())))
+    own.chain(told.filter_map(|fact| Some(resolved(access.disk, &fact.value)?.at.ip())))
         .collect()
 }
 
@@ -135,17 +142,18 @@ fn address(url: &str) -> Option<SocketAddr> {
 }
 
 /// The same, also for a name in `/etc/hosts`.
-fn resolved(disk: &Disk, url: &str) -> Option<SocketAddr> {
-    address(url).or_else(|| {
-        let (name, port) = url
-            .split_once("://")?
-            .1
-            .trim_end_matches('/')
-            .split_once(':')?;
-        Some(SocketAddr::new(
-            host_address(disk, name)?,
-            port.parse().ok()?,
-        ))
+fn resolved(disk: &Disk, url: &str) -> Option<Peer> {
+    if let Some(at) = address(url) {
+        return Some(Peer {
+            at,
+            name: San::Ip(at.ip()),
+        });
+    }
+    let (_, rest) = url.split_once("://")?;
+    let (name, port) = rest.trim_end_matches('/').split_once(':')?;
+    Some(Peer {
+        at: SocketAddr::new(host_address(disk, name)?, port.parse().ok()?),
+        name: San::Dns(name.to_owned()),
     })
 }
 
@@ -159,8 +167,8 @@ fn anchors(access: &Access) -> Vec<Cert> {
         .unwrap_or_default()
 }
 
-fn state(at: SocketAddr, disk: &Disk, anchors: &[Cert], now: Utc) -> Outcome {
-    let chain = match tls::served(at, None, TIMEOUT) {
+fn state(Peer { at, name }: &Peer, anchors: &[Cert], now: Utc) -> Outcome {
+    let chain = match tls::served(*at, None, TIMEOUT) {
         Ok(chain) => chain,
         Err(error) => return Outcome::Fail(format!("does not answer: {}", with_causes(&error))),
     };
@@ -177,11 +185,7 @@ fn state(at: SocketAddr, disk: &Disk, anchors: &[Cert], now: Utc) -> Outcome {
         return Outcome::Fail(format!("serves a certificate at {at} that {flaw}"));
     }
     // etcd checks this, too. A user of that machine could forward the port to another member.
-    let is_its = |name: &San| match name {
-        San::Dns(name) => name.starts_with("*.") || host_address(disk, name) == Some(at.ip()),
-        other => *other == San::Ip(at.ip()),
-    };
-    if !leaf.sans.iter().any(is_its) {
+    if !leaf.sans.iter().any(|san| san.covers(name)) {
         return Outcome::Fail(format!("serves a certificate for other addresses at {at}"));
     }
     if leaf.not_after < now {
@@ -203,10 +207,11 @@ mod tests {
         std::fs::create_dir(root.path().join("etc")).unwrap();
         std::fs::write(root.path().join("etc/hosts"), "10.0.0.2 cp2.example cp2\n").unwrap();
         let disk = Disk::open(root.path()).unwrap();
-        assert_eq!(
-            resolved(&disk, "https://cp2:2380"),
-            "10.0.0.2:2380".parse().ok()
-        );
+        for host in ["cp2", "10.0.0.2"] {
+            let peer = resolved(&disk, &format!("https://{host}:2380")).unwrap();
+            assert_eq!(peer.at.to_string(), "10.0.0.2:2380");
+            assert_eq!(Some(peer.name), San::parse(host));
+        }
         assert_eq!(resolved(&disk, "https://cp3:2380"), None);
     }
 

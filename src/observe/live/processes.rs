@@ -156,7 +156,10 @@ fn of_pod(
         .iter()
         .filter(|one| one.state != ContainerState::Created);
     let Some(newest) = newest(name, node, started) else {
-        return (Observed::Absent, "there is no container of it".to_owned());
+        return (
+            Observed::Absent,
+            "no container of it has started".to_owned(),
+        );
     };
     let detail = cri.container(&newest.id).ok().flatten();
     if newest.state == ContainerState::Running {
