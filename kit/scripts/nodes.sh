@@ -1,7 +1,7 @@
 #!/bin/sh
 # Rescues control planes as root through ssh, one after another, dead ones first, and stops at the first that fails. Then verifies
-# all of them. Copies the audits of all their runs to audits/HOST/RUN.tar.gz. Logs in with keys only: a node could ask for the
-# password of another one.
+# all of them. Copies the audits of their last 100 runs to audits/HOST/RUN.tar.gz. Logs in with keys only: a node could ask for
+# the password of another one.
 #
 # usage: sh scripts/nodes.sh OPERATOR TICKET HOST...
 #
@@ -61,14 +61,20 @@ if "$program" runs list | grep -q " unfinished "; then
 fi
 service "$program" run --yes --no-input "$@"'
 
+# A node could fill the disk of the operator.
+most_audits=100 most_blocks=16384
+
 fetch_audits() {
 	mkdir -p "audits/$1"
 	on "$1" sh -c 'for run in "${RESCUE_KIT_ROOT:-}"/var/lib/rescue-kit/runs/*/audit.tar.gz; do [ ! -e "$run" ] || echo "$run"; done' |
-		while read -r audit; do
+		head -c 1000000 | tail -n "$most_audits" | while read -r audit; do
 			run=${audit%/*} && run=${run##*/}
 			# The node chooses the name, and other programs could take it for an option.
 			case $run in '' | -* | *[!A-Za-z0-9-]*) continue ;; esac
-			on "$1" cat "$audit" </dev/null >"$work/audit"
+			(ulimit -f "$most_blocks" && on "$1" cat "$audit" </dev/null >"$work/audit") || {
+				echo "nodes: cannot copy the audit of $run from $1, or it is larger than 8 MiB" >&2
+				exit 1
+			}
 			copy=audits/$1/$run
 			# After a rollback, a run has a second audit. The node must not replace the first.
 			[ ! -e "$copy.tar.gz" ] || cmp -s "$work/audit" "$copy.tar.gz" || copy=$copy.$(sha256sum <"$work/audit" | cut -c 1-16)

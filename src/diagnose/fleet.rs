@@ -285,20 +285,27 @@ fn other_cas(seen: &[(&str, &Seen)]) -> Vec<Found> {
         cas.map(|row| (row.id.as_str(), row)).collect()
     });
     let found = |(id, rows): (&str, Vec<(&str, &Row)>)| {
-        let by = |value: fn(&Row) -> Option<Digest>| {
-            groups(
-                rows.iter()
-                    .filter_map(|(host, row)| Some((value(row)?, *host))),
-            )
+        let keys = groups(
+            rows.iter()
+                .filter_map(|(host, row)| Some((row.spki_sha256?, *host))),
+        );
+        // A host with another key must not hide a difference between the others.
+        let differs = |row: &Row| {
+            rows.iter().any(|(_, other)| {
+                other.spki_sha256 == row.spki_sha256 && other.sha256 != row.sha256
+            })
         };
-        let (keys, certs) = (by(|row| row.spki_sha256), by(|row| row.sha256));
-        match (keys.len(), certs.len()) {
-            (2.., _) => Some((ConflictKind::OtherCa, keys, id.to_owned())),
-            (_, 2..) => Some((ConflictKind::OtherCaCertificate, certs, id.to_owned())),
-            _ => None,
-        }
+        let renewed = rows.iter().filter(|(_, row)| differs(row));
+        let certs = groups(renewed.filter_map(|(host, row)| Some((row.sha256?, *host))));
+        [
+            (ConflictKind::OtherCa, keys, id.to_owned()),
+            (ConflictKind::OtherCaCertificate, certs, id.to_owned()),
+        ]
     };
-    cas.into_iter().filter_map(found).collect()
+    cas.into_iter()
+        .flat_map(found)
+        .filter(|(_, groups, _)| groups.len() > 1)
+        .collect()
 }
 
 /// Hosts with different service-account keys, if the API server of one refuses the tokens that another signs. During a rotation,

@@ -20,12 +20,7 @@ const PROGRAMS: [(&str, &str); 3] = [
     ),
 ];
 
-#[test]
-fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
-    let node = Node::real("p256", "expired");
-    let bench = Bench::new();
-    let kit = bench.text("kit");
-    run(&["kit", "build", "--out", &kit], &[]).exits(0);
+fn stand_ins(bench: &Bench) -> std::path::PathBuf {
     let bin = bench.path("bin");
     fs::create_dir(&bin).unwrap();
     for (name, script) in PROGRAMS {
@@ -33,8 +28,18 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
         fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     }
-    let rescue = || {
-        let ran = Command::new("sh")
+    bin
+}
+
+#[test]
+fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
+    let node = Node::real("p256", "expired");
+    let bench = Bench::new();
+    let kit = bench.text("kit");
+    run(&["kit", "build", "--out", &kit], &[]).exits(0);
+    let bin = stand_ins(&bench);
+    let script = || {
+        Command::new("sh")
             .arg(format!("{kit}/scripts/nodes.sh"))
             .args(["J. O'Neill", "CHG-1", "cp1"])
             .current_dir(bench.0.path())
@@ -44,7 +49,10 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
             .env("RESCUE_KIT_ROOT", &node.root)
             .stdin(fs::File::create(bench.path("keyboard")).unwrap())
             .output()
-            .unwrap();
+            .unwrap()
+    };
+    let rescue = || {
+        let ran = script();
         assert!(
             bench.path("keyboard").exists(),
             "a node could read the keyboard"
@@ -79,6 +87,10 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
     rescue();
     assert_eq!(audits().len(), 3, "the run, its rollback, the next run");
     assert_eq!(fs::read(audit).unwrap(), first);
+    fs::write(odd.join("audit.tar.gz"), vec![0; 20 << 20]).unwrap();
+    fs::rename(&odd, odd.with_file_name("large")).unwrap();
+    assert!(String::from_utf8_lossy(&script().stderr).contains("larger than 8 MiB"));
+    assert_eq!(audits().len(), 3);
 }
 
 #[test]

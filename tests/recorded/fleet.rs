@@ -104,6 +104,19 @@ fn a_ca_that_was_renewed_on_some_hosts_is_not_another_ca() {
         panic!("{fleet:#?}");
     };
     assert_eq!(conflict.kind, ConflictKind::OtherCaCertificate);
+    let mut foreign = renewed.clone();
+    foreign["certificates"][0]["spki_sha256"] = "1".repeat(64).into();
+    let hosts = [
+        host("cp1", &ours),
+        host("w1", &renewed.to_string()),
+        host("w2", &foreign.to_string()),
+    ];
+    let kinds: Vec<_> = Fleet::of(&hosts, now())
+        .conflicts
+        .iter()
+        .map(|one| one.kind)
+        .collect();
+    assert!(kinds.contains(&ConflictKind::OtherCa) && kinds.contains(&conflict.kind));
 }
 
 #[test]
