@@ -450,7 +450,11 @@ impl<'a> Collector<'a> {
             .real_path(directory)?
             .unwrap_or_else(|| directory.to_path_buf());
         if let Observed::Present(meta) = self.disk.metadata(&real)? {
-            let attributes = self.disk.directory_attributes(&real);
+            let attributes = self.disk.directory_attributes(&real).unwrap_or_else(|_| {
+                let why = "has ACLs that cannot be read".to_owned();
+                self.left_out.insert(real.display().to_string(), why);
+                BTreeMap::new()
+            });
             // Without the link, a restore creates the directory under its other name.
             for name in [&real, directory].map(|path| path.display().to_string()) {
                 if (meta.uid, meta.gid) != (0, 0) {

@@ -41,8 +41,19 @@ impl AttributeError {
 
 /// The attributes of an open file that a replacement keeps, with their values in Base64.
 pub(super) fn read(file: BorrowedFd<'_>) -> Result<BTreeMap<String, String>, Errno> {
+    read_with(file, "")
+}
+
+/// Those whose names have this prefix.
+pub(super) fn read_with(
+    file: BorrowedFd<'_>,
+    prefix: &str,
+) -> Result<BTreeMap<String, String>, Errno> {
     let (mut found, mut room) = (BTreeMap::new(), MOST_BYTES);
-    for name in names(file)? {
+    for name in names(file)?
+        .into_iter()
+        .filter(|name| name.starts_with(prefix))
+    {
         match value(|buffer| rustix::fs::fgetxattr(file, name.as_str(), buffer)) {
             Ok(value) => {
                 room = room.checked_sub(value.len()).ok_or(Errno::TOOBIG)?;

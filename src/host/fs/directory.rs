@@ -104,14 +104,13 @@ impl Disk {
         Ok(new)
     }
 
-    /// The ACLs of a directory; none if they cannot be read.
-    pub fn directory_attributes(&self, directory: &Path) -> BTreeMap<String, String> {
-        let open = self.open_directory(directory).ok();
-        let mut all = open
-            .and_then(|open| attributes::read(open.as_fd()).ok())
-            .unwrap_or_default();
-        all.retain(|name, _| name.starts_with("system.posix_acl_"));
-        all
+    /// The ACLs of a directory. Other attributes are not read: its owner can make them of any size.
+    pub fn directory_attributes(
+        &self,
+        directory: &Path,
+    ) -> Result<BTreeMap<String, String>, StoreError> {
+        let open = self.open_directory(directory)?;
+        attributes::read_with(open.as_fd(), "system.posix_acl_").map_err(failed!(Read, directory))
     }
 
     /// Gives them to a new directory. One with files stays as it is.

@@ -269,9 +269,13 @@ impl Disk {
             let mut adds = Rights::Own;
             let directory = walk_with(self.handle(), parent, |file, stat| {
                 rights.pass(file, stat, trusted);
-                // A link has no files.
+                // A link has no files, and who can write to a directory that is not sticky has been noted.
                 if file_type(stat) == FileType::Directory {
-                    adds = Rights::writer(file, stat, trusted);
+                    adds = if stat.st_mode & 0o1000 == 0 {
+                        rights
+                    } else {
+                        Rights::writer(file, stat, trusted)
+                    };
                 }
             });
             let found = directory.and_then(|(directory, _)| {

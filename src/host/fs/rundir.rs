@@ -187,23 +187,26 @@ impl RunDir {
         let Some(entry) = self.entry_if_exists(name)? else {
             return Ok(false);
         };
-        let own = rustix::fs::fstat(&self.0.directory).map_err(failed!(Read, self.0.path))?;
         match rustix::fs::statat(entry.directory(), entry.name, AtFlags::SYMLINK_NOFOLLOW) {
-            Ok(stat) => Ok(![0, geteuid().as_raw(), own.st_uid].contains(&stat.st_uid)),
+            Ok(stat) => self.is_other(stat.st_uid),
             Err(Errno::NOENT) => Ok(false),
             Err(error) => Err(failed!(Read, entry.path)(error)),
         }
     }
 
+    fn is_other(&self, uid: u32) -> Result<bool, StoreError> {
+        Ok(![0, geteuid().as_raw(), self.owner()?].contains(&uid))
+    }
+
+    fn owner(&self) -> Result<u32, StoreError> {
+        let stat = rustix::fs::fstat(&self.0.directory).map_err(failed!(Read, self.0.path))?;
+        Ok(stat.st_uid)
+    }
+
     /// Refuses an open subdirectory that belongs to such a user.
     pub fn refuse_owner_of(&self, inside: &Self) -> Result<(), StoreError> {
-        let owner = |dir: &Self| {
-            rustix::fs::fstat(&dir.0.directory)
-                .map(|stat| stat.st_uid)
-                .map_err(failed!(Read, dir.0.path))
-        };
-        let uid = owner(inside)?;
-        if [0, geteuid().as_raw(), owner(self)?].contains(&uid) {
+        let uid = inside.owner()?;
+        if !self.is_other(uid)? {
             return Ok(());
         }
         Err(StoreError::Others {
