@@ -372,9 +372,8 @@ fn resume(target: &Target, name: &str, options: &RunOptions) -> Result<Done, Res
     let mut run = runs::open_run(target, name)?;
     refuse_access(&run, name)?;
     apply::find_lost_steps(&mut run, &target.disk).map_err(|error| unchanged(name, error))?;
-    let is_restore = matches!(run.plan.purpose, plan::Purpose::Restore(_));
-    if (is_restore || !target.disk.is_live()) && journal::staged(run.records()).is_none() {
-        // It changed nothing yet. The backup may have been replaced since it was checked, and the plan of a copied tree may come from
+    if journal::staged(run.records()).is_none() {
+        // It changed nothing yet. A backup or a CA may have been replaced since it was checked, and the plan of a copied tree may come from
         // anybody: it could name a private key of this host.
         return Err(RescueError::NoRun("resume"));
     }
