@@ -115,7 +115,8 @@
   tasks:
     - name: Do the phase
       rescue_kit.node.rescue_kit:
-        command: "{{ rescue_kit_rotate }} rotate {{ rescue_kit_phase }}{{ '' if rescue_kit_phase == 'drop' else ' --from .' }}"
+        # A control plane that joined during the rotation does not know which key of tokens is the new one.
+        command: "{{ rescue_kit_rotate }} rotate {{ rescue_kit_phase }}{{ ' --from .' if rescue_kit_public | length > 0 else '' }}"
         flags: "{{ rescue_kit_all_flags }}"
         files: "{{ rescue_kit_keys.files if rescue_kit_phase == 'sign' else rescue_kit_public }}"
       when: rescue_kit_phase != 'begin'

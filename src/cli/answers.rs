@@ -19,8 +19,21 @@ pub(super) fn apply(words: &[OsString]) -> Result<clap::Command, Failure> {
         return Ok(examples::command());
     };
     let bytes = config::instructions(&path)?;
-    defaults(&String::from_utf8_lossy(&bytes))
-        .map_err(|why| Failure::usage(format!("{} {why}", path.display()), "rescue-kit run --help"))
+    let command = defaults(&String::from_utf8_lossy(&bytes)).map_err(|why| {
+        Failure::usage(format!("{} {why}", path.display()), "rescue-kit run --help")
+    })?;
+    // A healthy tree on the stick that brought the answers would be rescued in the place of the node.
+    let roots = command.get_arguments().filter(|arg| arg.get_id() == "root");
+    for root in roots
+        .flat_map(clap::Arg::get_default_values)
+        .filter(|root| *root != "/")
+    {
+        config::refuse_foreign_place(root.as_ref()).map_err(|failure| {
+            let hint = "take `root` out of the answers; if you mean that tree: --root DIR";
+            Failure::new(failure.ending.exit, failure.text, hint)
+        })?;
+    }
+    Ok(command)
 }
 
 /// Returns the command-line definition with the values of an answers file as defaults. The error follows the file's name.

@@ -72,6 +72,16 @@ impl KeyChange {
     }
 }
 
+/// How another account could get more from a new certificate than it has with the present one.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Chosen {
+    /// It can change this file, which says the subject, the names and the CA.
+    Configuration(PathBuf),
+    /// It may have made the files, because they are in this shared directory, such as `/tmp`.
+    Place(PathBuf),
+}
+
 /// The identity of a node.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Node {
@@ -186,6 +196,8 @@ pub struct CredentialState {
     /// Another account can change the file, and neither the CA's signature nor the key shows that the certificate is its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_be_planted: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chosen: Option<Chosen>,
     /// File names beside a versioned link that exist already.
     #[serde(default)]
     pub taken: Vec<String>,

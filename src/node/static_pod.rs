@@ -19,6 +19,7 @@ pub struct Settings {
     pub unmounted: Flags,
     /// `runAsUser`.
     pub user: Option<u32>,
+    pub mounts: Mounts,
 }
 
 impl From<Flags> for Settings {
@@ -231,17 +232,13 @@ impl Pod {
 }
 
 /// Where the paths in the container of a static pod are on the host.
-#[derive(Default)]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Mounts {
     /// Path in the container, path on the host.
     pairs: Vec<(String, String)>,
 }
 
 impl Mounts {
-    pub fn of(manifest: &[u8]) -> Result<Self, ManifestError> {
-        Ok(Self::of_pod(&parse(manifest)?))
-    }
-
     fn of_pod(pod: &Pod) -> Self {
         let mounts = pod.component().map(|container| &container.mounts);
         let pairs = mounts.into_iter().flatten().filter_map(|mount| {
@@ -307,6 +304,7 @@ pub fn pod_settings(text: &[u8]) -> Result<Settings, ManifestError> {
             .into_iter()
             .map(|(name, value)| (name, on_host(&value, &mounts)))
             .collect(),
+        mounts,
     })
 }
 

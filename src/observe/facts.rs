@@ -187,8 +187,10 @@ pub(super) fn mounts_of(
         return Ok(Mounts::default());
     };
     let text = reader.glance(Path::new(manifest))?;
-    let read = text.present().map(|(_, text)| Mounts::of(text));
-    Ok(read.and_then(Result::ok).unwrap_or_default())
+    let read = text
+        .present()
+        .map(|(_, text)| reader.settings(id, manifest, text, static_pod::pod_settings));
+    Ok(read.and_then(Result::ok).unwrap_or_default().mounts)
 }
 
 /// Adds the flags in a file, which may be that of a container with these mounts.

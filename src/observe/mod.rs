@@ -13,6 +13,7 @@ pub use live::Depth;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use crate::host::fs::StoreError;
 use crate::host::fs::disk::Disk;
@@ -130,19 +131,22 @@ pub fn observe(
         credential.flaw = flaw(&reader, credential, profile);
     }
     share_names(&reader, &mut credentials)?;
-    verify_all(&mut credentials, &authorities);
+    let (key_pairs, id, found) = verify_beside(&mut credentials, &authorities, || {
+        let key_pairs = key_pairs(&reader, profile, &facts)?;
+        let id = identity(&reader, &facts, &authorities)?;
+        let found = look
+            .search
+            .then(|| found::search(&reader, profile, &reader.paths()));
+        Ok::<_, StoreError>((key_pairs, id, found.transpose()?.unwrap_or_default()))
+    })?;
     for credential in &mut credentials {
-        let ca = authorities.iter().find(|ca| ca.id == credential.signer);
-        credential.may_be_planted = ca.is_some_and(|ca| {
+        if let Some(ca) = authorities.iter().find(|ca| ca.id == credential.signer) {
             let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
-            writers.may_be_planted(credential, ca, key_owner)
-        });
+            credential.may_be_planted = writers.may_be_planted(credential, ca, key_owner);
+            credential.chosen = writers.chosen(credential, ca, &reader, profile);
+        }
     }
-    let key_pairs = key_pairs(&reader, profile, &facts)?;
-    let node = Node {
-        name: facts.first("fact:node-name").cloned(),
-        id: identity(&reader, &facts, &authorities)?,
-    };
+    let name = facts.first("fact:node-name").cloned();
     let known = reader.paths();
     let changeable = writers.changeable(&reader, &known, &facts).into_iter();
     for (config, file) in changeable
@@ -159,15 +163,10 @@ pub fn observe(
         inputs::missing(&reader, &profile.anchor, &known, &mut facts)?;
         inputs::other_cas(&reader, &authorities, &credentials, &mut facts)?;
     }
-    let found = if look.search {
-        found::search(&reader, profile, &known)?
-    } else {
-        Vec::new()
-    };
     let clock = clock::facts(disk, look, &reader, &authorities, &credentials, &facts)?;
     let mut inventory = Inventory {
         profile: profile.name.clone(),
-        node,
+        node: Node { name, id },
         scope: match &profile.secrets {
             Some(_) => Scope::Secrets,
             None if disk.is_live() => Scope::Live,
@@ -497,6 +496,7 @@ fn blank(id: &str, rule: &Credential) -> CredentialState {
         shares: None,
         flaw: None,
         may_be_planted: false,
+        chosen: None,
         taken: Vec::new(),
         optional: rule.optional,
         external: rule.external,
@@ -748,15 +748,25 @@ fn find_signer(credential: &mut CredentialState, authorities: &[AuthorityState],
     };
 }
 
-/// Verifies the signatures on two cores: they take a third of a look at files.
-fn verify_all(credentials: &mut [CredentialState], authorities: &[AuthorityState]) {
-    let verify = |part: &mut [CredentialState]| {
-        for credential in part {
+/// Verifies the signatures on a second core while `other` runs, and then on both: they take a third of a look at files.
+fn verify_beside<T>(
+    credentials: &mut [CredentialState],
+    authorities: &[AuthorityState],
+    other: impl FnOnce() -> T,
+) -> T {
+    let left = Mutex::new(credentials.iter_mut());
+    let next = || left.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let verify = || {
+        while let Some(credential) = next() {
             (credential.signed, credential.anchor) = signed(credential, authorities);
         }
     };
-    let (first, second) = credentials.split_at_mut(credentials.len() * 2 / 3);
-    parallel::both(|| verify(first), || verify(second));
+    let first = || {
+        let done = other();
+        verify();
+        done
+    };
+    parallel::both(first, verify).0
 }
 
 /// Whether the CA issued the leaf, directly or through the intermediates in the leaf's file, and the digest of the CA's

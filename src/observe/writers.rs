@@ -3,10 +3,13 @@
 
 use std::path::{Component, Path, PathBuf};
 
+use crate::host::fs::rights::{NO_FILE, NOBODY};
 use crate::host::fs::{Disk, Rights};
 use crate::node::facts::Facts;
-use crate::node::inventory::{AuthorityState, CredentialState};
+use crate::node::inventory::{AuthorityState, Chosen, CredentialState};
+use crate::node::profile::Profile;
 use crate::observe::reader::Reader;
+use crate::pki::cert::Cert;
 use crate::pki::crypto;
 
 #[derive(Clone, Copy)]
@@ -119,10 +122,7 @@ impl Writers<'_> {
         key_owner: Option<u32>,
     ) -> bool {
         let key = ca.key.present();
-        let is_signed = leaf
-            .anchor
-            .is_some_and(|anchor| key.is_none_or(|key| key.public == anchor));
-        if leaf.cert().is_none() || is_signed && leaf.pairs() == Some(true) {
+        if leaf.cert().is_none() || is_proved(leaf, ca) {
             return false;
         }
         let file = leaf
@@ -131,4 +131,64 @@ impl Writers<'_> {
         let has_key = |uid| key.is_some() && key_owner == Some(uid);
         matches!(self.of(file), Some(Rights::User { uid, .. }) if !has_key(uid))
     }
+
+    /// How another account may have asked for a certificate that is no mere renewal.
+    pub(super) fn chosen(
+        self,
+        leaf: &CredentialState,
+        ca: &AuthorityState,
+        reader: &Reader,
+        profile: &Profile,
+    ) -> Option<Chosen> {
+        let mut names = leaf.wanted.iter();
+        let has = |cert: &Cert| names.all(|name| cert.sans.iter().any(|san| san.covers(&name.san)));
+        let is_proved = is_proved(leaf, ca);
+        if is_proved && leaf.flaw.is_none() && leaf.cert().is_some_and(has) {
+            return None;
+        }
+        // A new key gets the owner of the file that is there, or of its certificate.
+        let files = leaf.files().map(<[&Path; 2]>::from).into_iter().flatten();
+        let mut there = files
+            .chain([leaf.path().as_path()])
+            .filter(|file| reader.as_read(file).is_some());
+        if !is_proved && let Some(place) = there.find_map(|file| self.shared_directory(file)) {
+            return Some(Chosen::Place(place.to_path_buf()));
+        }
+        let key_owner = reader
+            .as_read(&ca.key_path)
+            .filter(|_| ca.pairs() == Some(true));
+        let key_owner = key_owner.map(|(uid, _)| uid);
+        let configurations = reader.configurations.borrow();
+        let mut of_users = configurations.iter().filter(|(_, prefix)| {
+            let mut users = profile
+                .consumer
+                .iter()
+                .filter(|one| one.uses.contains_key(&leaf.id));
+            users.any(|user| *prefix == format!("flag:{}:", user.id))
+        });
+        let is_of_other = |file| {
+            reader.as_read(file).is_some()
+                && matches!(self.of(file), Some(Rights::User { uid, .. }) if Some(uid) != key_owner)
+        };
+        let (file, _) = of_users.find(|(file, _)| is_of_other(file))?;
+        Some(Chosen::Configuration(file.clone()))
+    }
+
+    /// The first directory on a path in which everybody, or a group of users, can make files. Owners prove nothing there: a user can
+    /// move a file of root's from his home to it.
+    fn shared_directory(self, file: &Path) -> Option<&Path> {
+        let is_shared = |directory: &&Path| {
+            let rights = self.of(&directory.join(NO_FILE));
+            rights.is_some_and(|rights| {
+                matches!(rights, Rights::User { uid: NOBODY, .. }) && rights.are_of_user()
+            })
+        };
+        file.ancestors().skip(1).filter(is_shared).last()
+    }
+}
+
+/// Whether the CA signed a certificate, and its key is there.
+fn is_proved(leaf: &CredentialState, ca: &AuthorityState) -> bool {
+    let is_of_ca = |anchor| ca.key.present().is_none_or(|key| key.public == anchor);
+    leaf.anchor.is_some_and(is_of_ca) && leaf.pairs() == Some(true)
 }

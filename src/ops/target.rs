@@ -428,3 +428,36 @@ pub fn named(choice: &ProfileChoice) -> Result<Profile, TargetError> {
         defects => Err(failed(ProfileError::Defects(defects))),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::diagnose::finding;
+
+    #[test]
+    fn a_configuration_that_is_emptied_after_it_named_files_is_refused() {
+        let root = tempfile::tempdir().unwrap();
+        let config = root.path().join("var/lib/kubelet/config.yaml");
+        fs::create_dir_all(config.parent().unwrap()).unwrap();
+        fs::write(
+            &config,
+            "tlsCertFile: /etc/motd\ntlsPrivateKeyFile: /etc/shadow\n",
+        )
+        .unwrap();
+        std::os::unix::fs::chown(&config, Some(1000), None).unwrap();
+        let choice = Choice {
+            root: root.path().into(),
+            cluster: None,
+            profile: Some(ProfileChoice::Named("kubeadm".to_owned())),
+            system: Utc::from_unix(0),
+            stated: None,
+            state_dir: "state".into(),
+        };
+        let target = Target::open(&choice).unwrap();
+        fs::write(&config, "a: b\n").unwrap();
+        let seen = target.observe(false, Depth::Files).unwrap();
+        assert_eq!(finding::changeable(&seen).len(), 1);
+    }
+}

@@ -29,7 +29,6 @@ use crate::node::inventory::{
 };
 use crate::node::live_state::{Obstacle, ObstacleKind, Other, Outcome};
 use crate::node::location::{Meta, Observed, Version};
-use crate::node::passwd::FIRST_USER;
 use crate::node::profile::{Consumer, Profile, Reads, RestartKind, Software};
 use crate::pki::cert::Cert;
 use crate::pki::cert_template::Template;
@@ -510,16 +509,24 @@ fn of_other(other: &Other, commits: &[Commit]) -> Remaining {
 
 /// Whether an account may own the new key of a rotation. Any other, such as that of etcd, may have put its own file in that place.
 fn may_sign(uid: u32, inventory: &Inventory) -> bool {
-    let is_user = |component: &str| {
-        let user = inventory.facts.first(&format!("{USER}{component}"));
-        user.is_some_and(|user| user.value == uid.to_string())
-    };
     uid == 0
         || inventory.scope == Scope::Secrets
         || inventory.owner.is_some_and(|(owner, _)| owner == uid)
-        || ["kube-apiserver", "kube-controller-manager"]
-            .into_iter()
-            .any(is_user)
+        || signing_users(inventory).any(|user| user == uid)
+}
+
+/// The users as which the components run that sign certificates and tokens, where their configuration names one.
+fn signing_users(inventory: &Inventory) -> impl Iterator<Item = u32> {
+    ["kube-apiserver", "kube-controller-manager"]
+        .into_iter()
+        .filter_map(|component| {
+            inventory
+                .facts
+                .first(&format!("{USER}{component}"))?
+                .value
+                .parse()
+                .ok()
+        })
 }
 
 /// Whether a file keeps its mode and owner, or gets those of a new one.
@@ -540,18 +547,7 @@ fn meta_plan(
         && inventory
             .credential(credential)
             .is_some_and(|old| old.key.present().is_none());
-    // A user may have made the file that a kubeconfig names, as in `/tmp`.
-    let is_unproved_key = parts
-        .iter()
-        .any(|(slot, _)| matches!(slot, Slot::Key | Slot::Pem))
-        && inventory.credential(credential).is_some_and(|old| {
-            matches!(old.placement, Placement::Referenced { .. })
-                && (old.anchor.is_none() || old.pairs() != Some(true))
-        });
     match expect {
-        Observed::Present(old) if is_unproved_key && old.meta.uid >= FIRST_USER => {
-            MetaPlan::Create { mode, owner }
-        },
         Observed::Present(old) if is_first_key && old.meta.mode & 0o044 != 0 => {
             MetaPlan::Create { mode, owner }
         },
@@ -577,16 +573,9 @@ fn meta_plan(
 
 /// Whether only a group can read a key besides its owner, and that is root's or needed by a component that signs.
 fn is_for_service(meta: &Meta, inventory: &Inventory) -> bool {
-    let needs_group = |component: &str| {
-        let user = inventory.facts.first(&format!("{USER}{component}"));
-        user.is_some_and(|user| user.value != "0" && user.value != meta.uid.to_string())
-    };
     meta.mode & 0o004 == 0
         && !meta.attributes.contains_key("system.posix_acl_access")
-        && (meta.gid == 0
-            || ["kube-apiserver", "kube-controller-manager"]
-                .into_iter()
-                .any(needs_group))
+        && (meta.gid == 0 || signing_users(inventory).any(|user| ![0, meta.uid].contains(&user)))
 }
 
 fn in_restart_order<'a>(inventory: &'a Inventory, profile: &Profile) -> Vec<&'a CredentialState> {

@@ -6,13 +6,14 @@
 use crate::diagnose::defect;
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::node::inventory::{
-    AuthorityState, CredentialState, Inventory, Placement, Scope, WantedName,
+    AuthorityState, Chosen, CredentialState, Inventory, Placement, Scope, WantedName,
 };
 use crate::node::profile::{Credential, Profile, source};
 use crate::node::template;
 use crate::pki::cert::Cert;
 use crate::pki::cert_template::Template;
 use crate::pki::key::{KeyAlgorithm, KeyForm};
+use crate::pki::name::quoted_path;
 use crate::pki::name::{Attribute, quoted};
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
@@ -40,6 +41,7 @@ pub fn recipe(
             "rescue-kit profile show",
         ));
     };
+    refuse_choice_of_others(credential)?;
     if let Some(given) = policy.given.get(&credential.id) {
         return supplied(credential, given);
     }
@@ -317,16 +319,47 @@ fn vouched(
         user.map(|user| user.value) == old.subject.common_name()
             && groups.all(|group| create.o.contains(&group) || create.formerly.contains(&group))
     });
+    // The layout has no subject for a certificate that only a flag names, and that of a mere server logs nobody in.
+    let is_server = profile
+        .credential
+        .get(&credential.id)
+        .is_some_and(|rule| rule.signer.is_empty())
+        && credential.flaw.is_none()
+        && old.extended_usages == ["serverAuth"];
     // Where there is no administrator's credential, the names of other servers are worth something.
     let is_limited = inventory.scope == Scope::Files && profile.admin.is_empty()
         || authority.is_some_and(|ca| ca.is_shared(inventory));
     if old.is_ca || credential.may_be_planted || is_limited && !is_signed {
         Vouched::Nothing
-    } else if is_signed || fits {
+    } else if is_signed || fits || is_server {
         Vouched::All
     } else {
         Vouched::Names
     }
+}
+
+fn refuse_choice_of_others(credential: &CredentialState) -> Result<(), Finding> {
+    let (why, hint) = match &credential.chosen {
+        None => return Ok(()),
+        Some(Chosen::Configuration(file)) => (
+            format!(
+                "would get names, a subject or a CA from {}, which another account can change",
+                quoted_path(file)
+            ),
+            "let only root change that file and its directories, keep it readable for its component, and check what it says",
+        ),
+        Some(Chosen::Place(place)) => (
+            format!(
+                "has files in {} that a user may have made to get the new key",
+                quoted_path(place)
+            ),
+            "move these files away, or keep them in a directory that only root can change",
+        ),
+    };
+    Err(Finding {
+        code: Code::ForeignOwner,
+        ..refusal(credential, &why, hint)
+    })
 }
 
 /// Refuses new names that only the configuration in a copied tree asks for, unless the CA is etcd's own. With the name of the API

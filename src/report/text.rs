@@ -111,7 +111,7 @@ pub fn plan(plan: &Plan, inventory: &Inventory, paint: &dyn Paint) -> String {
         .iter()
         .any(|change| change.added().next().is_some());
     if adds_keys || given.any(|id| inventory.authority(id).is_some()) {
-        return text + &contents(plan, paint);
+        return text + &contents(plan, Some(inventory), paint);
     }
     text
 }
@@ -131,7 +131,7 @@ pub fn saved_plan(plan: &Plan, paint: &dyn Paint) -> String {
     format!(
         "{head}{}{}{}\n{}",
         changes(plan, None, scope, paint),
-        contents(plan, paint),
+        contents(plan, None, paint),
         switches(&plan.policy),
         diff(&certificates, paint)
     )
@@ -192,7 +192,7 @@ fn switches(policy: &Policy) -> String {
 }
 
 /// What the plan itself writes, besides new certificates: whoever signs it must see the CAs, keys and servers that the node will trust.
-fn contents(plan: &Plan, paint: &dyn Paint) -> String {
+fn contents(plan: &Plan, seen: Option<&Inventory>, paint: &dyn Paint) -> String {
     let mut lines = BTreeSet::new();
     for cert in plan
         .phases
@@ -202,10 +202,17 @@ fn contents(plan: &Plan, paint: &dyn Paint) -> String {
     {
         lines.insert(format!("{}, SHA-256 {}", cert.subject, cert.sha256()));
     }
-    for (_, source) in plan.phases.commit.iter().flat_map(|commit| &commit.parts) {
+    let commits = plan.phases.commit.iter();
+    for (id, (_, source)) in
+        commits.flat_map(|commit| std::iter::repeat(&commit.credential).zip(&commit.parts))
+    {
         match source {
             Source::Text(text) => {
+                let known = seen.map(|seen| trusted(id, seen)).unwrap_or_default();
                 for block in pem::blocks(text.as_bytes()).unwrap_or_default() {
+                    if known.contains(&pem::encode(&block.tag, &block.der)) {
+                        continue;
+                    }
                     let subject = Cert::from_der(&block.der).map(|cert| cert.subject.to_string());
                     let what = subject.unwrap_or_else(|_| "a public key".to_owned());
                     lines.insert(format!("{what}, SHA-256 {}", Digest::of(&block.der)));
@@ -229,6 +236,17 @@ fn contents(plan: &Plan, paint: &dyn Paint) -> String {
     let line = |line: &String| labelled("  -", "  -", &printable(line));
     let lines: String = lines.iter().map(line).collect();
     paint.paint(Tone::Heading, "\nwrite these, too\n") + &lines
+}
+
+/// What the node trusts already, in PEM, for the CA, the key pair or the signer of the credential with this id.
+fn trusted(id: &str, seen: &Inventory) -> Vec<String> {
+    let ca = seen.authority(seen.credential(id).map_or(id, |leaf| &leaf.signer));
+    let certs = ca.and_then(|ca| ca.chain.present()).into_iter().flatten();
+    let pairs = seen.key_pairs.iter().filter(|pair| pair.id == id);
+    let keys = pairs
+        .flat_map(|pair| &pair.public_keys)
+        .map(|key| key.pem.clone());
+    certs.map(Cert::to_pem).chain(keys).collect()
 }
 
 /// The restarts and, if the node's state is known, the expected downtime.

@@ -413,6 +413,18 @@ fn a_user_who_made_the_file_of_a_missing_key_does_not_get_the_new_one() {
     );
     node.run(&["inspect"])
         .prints("RK0301 /tmp/k holds a private key");
+    for taken in [
+        "chown 998 tmp/k",
+        "chgrp 1000 tmp; chmod 775 tmp",
+        "cp etc/hostname home/jane; ln -sf /home/jane/hostname tmp/k; chown -h 1000 tmp/k",
+        "rm tmp/k",
+    ] {
+        shell(taken);
+        node.run(&["run", "--yes"])
+            .exits(5)
+            .says("in /tmp that a user may have made");
+    }
+    shell("rm tmp/c");
     node.run(&["run", "--yes"]).exits(0);
     assert_eq!(shell("stat -c '%u %a' tmp/k").stdout, "0 600\n");
 }
@@ -461,4 +473,39 @@ fn a_run_names_the_files_that_its_backup_lacks() {
     node.run(&["run", "--yes"])
         .exits(0)
         .says("not in the backup: /etc/kubernetes/encryption.yaml can be changed by a user");
+}
+
+#[test]
+fn the_mode_of_a_kubeconfig_counts_besides_that_of_its_key() {
+    let node = Node::real("p256", "expired");
+    let script = "at=etc/kubernetes/admin.conf; named pki/c pki/k $at; chmod 644 $at";
+    other("sh", &["-ec", &format!("{HOOK}{script}")], &node.root).exits(0);
+    node.run(&["inspect", "--verbose"])
+        .prints("admin.conf has mode 0644");
+}
+
+#[test]
+fn the_owner_of_a_configuration_gets_renewals_but_no_new_names() {
+    let script = r#"chmod 755 .; bash "$1/tests/lab/other-nodes" hard-way "$PWD"
+        rk() { "$0" --root . run --all --yes; }
+        refused() { rk 2>&1 | tr -s ' \n' ' ' | grep 'RK0303.* from /etc/etcd/c.yml, which another account'; }
+        printf '[Service]\nExecStart=/usr/bin/etcd --config-file /etc/etcd/c.yml\n' >etc/systemd/system/etcd.service
+        mkdir -p etc/etcd; printf '%s\n' 'advertise-client-urls: https://10.9.9.9:1' 'listen-client-urls: https://127.0.0.1:2379' \
+            'client-transport-security: {cert-file: /etc/etcd/c, key-file: /etc/etcd/k}' >etc/etcd/c.yml
+        chown -R 998 etc/etcd; refused
+        chown -R 0 etc/etcd; rk
+        chown -R 998 etc/etcd; rk
+        sed -i s/10.9.9.9/kubernetes.default.svc/ etc/etcd/c.yml; refused"#;
+    let root = tempfile::tempdir().unwrap();
+    other(
+        "sh",
+        &[
+            "-ec",
+            script,
+            crate::harness::BINARY,
+            env!("CARGO_MANIFEST_DIR"),
+        ],
+        root.path(),
+    )
+    .exits(0);
 }

@@ -337,3 +337,46 @@ fn a_quiet_run_names_the_copy_of_its_backup() {
         "rk run --all --yes --quiet --backup-to stick | grep '^copy'",
     );
 }
+
+#[test]
+fn answers_do_not_send_a_rescue_to_a_tree_on_the_stick() {
+    let script = r#"unset RESCUE_KIT_ROOT; cp -a root stick
+        echo "root = '$PWD/root'" >~/answers; rk run --yes --answers ~/answers
+        echo "root = '$stick/root'" >~/answers; refused 'take `root` out' run --yes --answers ~/answers"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn trust_shows_the_fingerprints_of_what_is_new() {
+    let script = r#"rk ca rotate begin ca --out new --yes; rk sa rotate begin --out new --yes
+        for what in sa ca; do rk $what rotate trust --from new --check >shown; [ "$(grep -c SHA-256 shown)" = 1 ]; done
+        grep "$(openssl x509 -in new/ca.crt -outform der | sha256sum | cut -c -64)" shown"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_node_without_its_runs_does_not_guess_which_key_of_tokens_is_new() {
+    let script = r#"rk sa rotate begin --out new --yes
+        for phase in trust sign; do
+            rk sa rotate $phase --from new --yes; rm -r root/var/lib/rescue-kit
+            refused 'which is the new one' sa rotate drop --yes
+        done
+        rk sa rotate drop --from new --yes; cmp new/sa.pub "$pki/sa.pub""#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_certificate_for_a_server_name_keeps_its_subject_when_its_key_is_lost() {
+    let script = r#"cp "$pki/apiserver.crt" "$pki/sni.crt"; at=/etc/kubernetes/pki/sni
+        sed -i "s|^    - kube-apiserver$|&\n    - --tls-sni-cert-key=$at.crt,$at.key|" "$pki/../manifests/kube-apiserver.yaml"
+        rk run --yes; [ -s "$pki/sni.key" ]; openssl x509 -in "$pki/sni.crt" -noout -subject | grep kube-apiserver"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn an_endless_header_of_age_is_not_parsed() {
+    let script = r#"age-keygen -o ~/key; age-keygen -y ~/key >~/one
+        yes "$(cat ~/one)" | head -n 700 >~/many; rk backup create --to stick; age -R ~/many -o stick/copy.age stick/backup-*
+        refused 'its header is damaged' backup verify stick/copy.age --identity ~/key"#;
+    with_stick("ext4", script);
+}

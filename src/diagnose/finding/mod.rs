@@ -667,7 +667,12 @@ fn file_findings(inventory: &Inventory, profile: &Profile) -> Vec<Finding> {
             Placement::Pem { path, .. } => {
                 all.extend(mode_finding(id, path, first, true));
             },
-            Placement::Referenced { key, .. } => all.extend(mode_finding(id, key, 0o600, true)),
+            Placement::Referenced {
+                kubeconfig, key, ..
+            } => {
+                all.extend(mode_finding(id, kubeconfig, first, false));
+                all.extend(mode_finding(id, key, 0o600, true));
+            },
             _ => all.extend(mode_finding(id, credential.path(), first, true)),
         }
     }

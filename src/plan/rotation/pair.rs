@@ -63,7 +63,14 @@ pub(in crate::plan) fn turn(
             Ok(change)
         },
         (Phase::Drop, _) if pair.public_keys.len() == 1 => Ok(RotationChange::default()),
-        (Phase::Drop, _) if new_key.is_some() && new_key != signing => refuse(
+        (Phase::Drop, _) if new_key.is_none() => refuse(
+            "has several public keys, and no run of this node says which is the new one",
+            &format!(
+                "name a directory that has it as {}.pub: --from DIR",
+                pair.id
+            ),
+        ),
+        (Phase::Drop, _) if new_key != signing => refuse(
             "still signs with the former key",
             "on every control plane first: rescue-kit sa rotate sign --from DIR",
         ),

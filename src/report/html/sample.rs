@@ -162,6 +162,7 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
         kubeconfig: None,
         flaw: None,
         may_be_planted: false,
+        chosen: None,
         taken: Vec::new(),
         optional: false,
         external: false,
