@@ -146,12 +146,14 @@ impl Writers<'_> {
         if is_proved && leaf.flaw.is_none() && leaf.cert().is_some_and(has) {
             return None;
         }
-        // A new key gets the owner of the file that is there, or of its certificate.
-        let files = leaf.files().map(<[&Path; 2]>::from).into_iter().flatten();
-        let mut there = files
-            .chain([leaf.path().as_path()])
-            .filter(|file| reader.as_read(file).is_some());
-        if !is_proved && let Some(place) = there.find_map(|file| self.shared_directory(file)) {
+        // A new key gets the owner and mode of the file that is there.
+        let key = leaf
+            .files()
+            .map_or_else(|| leaf.path().as_path(), |(_, key)| key);
+        if !is_proved
+            && reader.as_read(key).is_some()
+            && let Some(place) = self.shared_directory(key)
+        {
             return Some(Chosen::Place(place.to_path_buf()));
         }
         let key_owner = reader

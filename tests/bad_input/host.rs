@@ -417,16 +417,18 @@ fn a_user_who_made_the_file_of_a_missing_key_does_not_get_the_new_one() {
         "chown 998 tmp/k",
         "chgrp 1000 tmp; chmod 775 tmp",
         "cp etc/hostname home/jane; ln -sf /home/jane/hostname tmp/k; chown -h 1000 tmp/k",
-        "rm tmp/k",
     ] {
         shell(taken);
         node.run(&["run", "--yes"])
             .exits(5)
             .says("in /tmp that a user may have made");
     }
-    shell("rm tmp/c");
+    shell("rm tmp/k");
     node.run(&["run", "--yes"]).exits(0);
     assert_eq!(shell("stat -c '%u %a' tmp/k").stdout, "0 600\n");
+    shell("chmod 755 tmp; echo x >tmp/k; chown 1000 tmp/k");
+    node.run(&["run", "--yes"]).exits(0);
+    assert_eq!(shell("stat -c %u tmp/k").stdout, "0\n");
 }
 
 #[test]
