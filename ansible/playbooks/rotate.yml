@@ -58,10 +58,17 @@
     - name: Require new keys
       ansible.builtin.assert:
         that: rescue_kit_keys.files | length > 0
-        fail_msg: "there are no new keys on {{ rescue_kit_first }}: first the phase `begin`"
+        fail_msg: "there are no new keys on {{ rescue_kit_first }}: first the phase `begin`; if that was done, copy {{ rescue_kit_new }} there"
         quiet: true
       run_once: true
       when: rescue_kit_phase in ['trust', 'sign']
+
+    - name: Require that workers get no private key
+      ansible.builtin.assert:
+        that: rescue_kit_public.values() | select('search', 'PRIVATE KEY') | list | length == 0
+        fail_msg: "a .crt or .pub file in {{ rescue_kit_new }} on {{ rescue_kit_first }} has a private key: keep that in ID.key only"
+        quiet: true
+      run_once: true
 
     # If it would change something, the node has not finished it.
     - name: Try the phase before
@@ -88,6 +95,17 @@
           with addresses is signed only by hand: csr sign --allow-name
         quiet: true
       when: rescue_kit_phase in rescue_kit_before
+
+    # The new keys are gone if the first control plane was given up, and after an earlier `drop`.
+    - name: Require that all control planes sign with the same keys
+      ansible.builtin.assert:
+        that: rescue_kit_signing | unique | length < 2
+        fail_msg: >-
+          the control planes sign with different keys. Put the new ones into {{ rescue_kit_new }} on {{ rescue_kit_first }}, and repeat the
+          phases `trust` and `sign`
+        quiet: true
+      run_once: true
+      when: rescue_kit_phase == 'drop'
 
     # `max_fail_percentage` counts neither nodes that cannot be reached nor those that --limit leaves out.
     - name: Require that all nodes were asked

@@ -25,3 +25,12 @@ rescue_kit_of_former_ca: >-
   {%- set control_plane = hostvars[rescue_kit_first].rescue_kit_state.result.authorities | selectattr('id', 'eq', 'ca') | first -%}
   {%- set own = rescue_kit_state.result.authorities | selectattr('id', 'eq', 'ca') | first -%}
   {{ ([own.signing] + own.other) | rejectattr('pin', 'eq', control_plane.signing.pin) | map(attribute='leaves') | flatten }}
+# For each control plane that was asked, the keys with which it signs.
+rescue_kit_signing: >-
+  {%- set found = [] -%}
+  {%- for host in groups.control_planes if host in ansible_play_hosts -%}
+  {%- set state = hostvars[host].rescue_kit_state.result -%}
+  {%- set cas = state.authorities | rejectattr('external') | map(attribute='signing.pin') | list -%}
+  {%- set _ = found.append(cas if rescue_kit_rotate == 'ca' else state.key_pairs | map(attribute='signing') | list) -%}
+  {%- endfor -%}
+  {{ found }}

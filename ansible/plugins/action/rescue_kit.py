@@ -281,11 +281,11 @@ def ended(command, status, left):
     """What the task returns for a command with this exit status, which left these files."""
     if command.startswith("csr generate") and len(left["stdout"]) > MOST_REQUESTS:
         raise AnsibleActionFail(f"the node's requests are larger than {MOST_REQUESTS >> 10} KiB; do not sign them, and look at the node")
-    said, stderr = (left[name].decode(errors="replace") for name in ("stdout", "stderr"))
     # The signer answers for all workers.
     size = sum(len(content) for name, content in left.items() if not name.startswith("audits/"))
     if size > MOST_ANSWER and not command.startswith("csr sign"):
         raise AnsibleActionFail(f"the node's answer is larger than {MOST_ANSWER >> 20} MiB; look at the node")
+    said, stderr = (left[name].decode(errors="replace") for name in ("stdout", "stderr"))
     try:
         answer = json.loads(said)
     except ValueError:
