@@ -1,10 +1,18 @@
 //! Backups that leave the node encrypted: the stock `age` reads them, and so does rescue-kit.
 
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
-use std::os::unix::fs::{PermissionsExt, lchown, symlink};
+use std::io::Read as _;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{FileExt as _, PermissionsExt, lchown, symlink};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
-use crate::harness::{Node, other};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+
+use crate::harness::{BINARY, Node, other};
 
 /// A node, and an empty directory beside it.
 fn node() -> (Node, PathBuf) {
@@ -255,4 +263,72 @@ fn large_data_of_etcd_is_copied_for_root_alone_and_never_put_back() {
     node.run(&["backup", "restore", backup.to_str().unwrap(), "--yes"])
         .exits(0);
     assert_eq!(node.read(log), b"new");
+}
+
+/// Whether a private key opens a stanza `X25519` in the header of a copy (age-encryption.org/v1).
+fn opens(secret: &[u8], header: &str) -> bool {
+    use aws_lc_rs::{aead, agreement, hkdf};
+    let decoded = |text| STANDARD_NO_PAD.decode(text).unwrap();
+    let key = agreement::PrivateKey::from_private_key(&agreement::X25519, secret).unwrap();
+    let public = key.compute_public_key().unwrap();
+    header.split("-> X25519 ").skip(1).any(|stanza| {
+        let mut lines = stanza.lines().map(decoded);
+        let (share, mut body) = (lines.next().unwrap(), lines.next().unwrap());
+        let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, &[&share, public.as_ref()].concat());
+        let share = agreement::UnparsedPublicKey::new(&agreement::X25519, share);
+        let shared = agreement::agree(&key, share, (), |shared| Ok(salt.extract(shared))).unwrap();
+        let label = [b"age-encryption.org/v1/X25519".as_slice()];
+        let wrapping = shared.expand(&label, &aead::CHACHA20_POLY1305).unwrap();
+        let nonce = aead::Nonce::assume_unique_for_key([0; 12]);
+        aead::LessSafeKey::new(wrapping.into())
+            .open_in_place(nonce, aead::Aad::empty(), &mut body)
+            .is_ok()
+    })
+}
+
+/// Every 32 bytes in the writable memory of a process that look random.
+fn secrets_in_memory(pid: u32) -> BTreeSet<Vec<u8>> {
+    let memory = fs::File::open(format!("/proc/{pid}/mem")).unwrap();
+    let maps = fs::read_to_string(format!("/proc/{pid}/maps")).unwrap();
+    let is_random = |bytes: &&[u8]| {
+        bytes[..8] != [0; 8] && !bytes.is_ascii() && BTreeSet::from_iter(*bytes).len() > 22
+    };
+    let mut found = BTreeSet::new();
+    for line in maps.lines().filter(|line| line.contains(" rw-p ")) {
+        let mut range = line.split(['-', ' ']);
+        let mut address = || u64::from_str_radix(range.next().unwrap(), 16).unwrap();
+        let (begin, end) = (address(), address());
+        let mut bytes = vec![0; usize::try_from(end - begin).unwrap()];
+        memory.read_exact_at(&mut bytes, begin).unwrap();
+        let aligned = bytes.windows(32).step_by(8);
+        found.extend(aligned.filter(is_random).map(<[u8]>::to_vec));
+    }
+    found
+}
+
+#[test]
+fn the_identity_that_proved_a_copy_is_no_longer_in_memory() {
+    let (node, aside) = node();
+    // Of the private key with 32 times the byte 0x42, from age's test vectors.
+    let reader = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
+    // The process waits at its last line, because this socket is full.
+    let (mut ours, theirs) = UnixStream::pair().unwrap();
+    rustix::net::sockopt::set_socket_send_buffer_size(&theirs, 1).unwrap();
+    let mut running = Command::new(BINARY)
+        .args(["run", "--yes", "--output", "json", "--encrypt-to", reader])
+        .args([Path::new("--root"), &node.root])
+        .args([Path::new("--backup-to"), &aside])
+        .stdout(OwnedFd::from(theirs))
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    ours.read_exact(&mut [0]).unwrap();
+    let secrets = secrets_in_memory(running.id());
+    ours.read_to_end(&mut Vec::new()).unwrap();
+    assert!(running.wait().unwrap().success());
+    let copy = fs::read(only_copy(&aside)).unwrap();
+    let copy = String::from_utf8_lossy(&copy);
+    let (header, _) = copy.split_once("\n--- ").unwrap();
+    assert!(opens(&[0x42; 32], header) && !secrets.is_empty());
+    assert!(!secrets.iter().any(|secret| opens(secret, header)));
 }
