@@ -312,6 +312,11 @@ impl<'a> Collector<'a> {
             Observed::Unknown(why) => {
                 self.left_out.insert(place.to_string(), why);
             },
+            // By the time of a restore, the process could be in any other directory.
+            Observed::Present((_, Blob::File(_))) if self.disk.is_behind_process(path) => {
+                let why = "is reached through a process".to_owned();
+                self.left_out.insert(place.to_string(), why);
+            },
             // The entry is no link, so the file of the same path is already included.
             Observed::Present((version, _))
                 if matches!(place, Place::Entry(_)) && version.link.is_none() => {},

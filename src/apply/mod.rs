@@ -684,12 +684,12 @@ fn meta(commit: &Commit, before: &Observed<Version>) -> (Meta, Times) {
     match (&commit.meta, before.present()) {
         (MetaPlan::Restore(meta), _) => (meta.clone(), Times::Restore),
         (MetaPlan::Keep, Some(version)) => {
-            // Since the plan, the owner of the directory may have put his own copy there.
-            let planned = commit
-                .expect
-                .present()
-                .filter(|planned| planned.meta.uid != version.meta.uid);
-            (planned.unwrap_or(version).meta.clone(), Times::Now)
+            // Since the plan, the owner of the directory may have put a copy there that he can read.
+            let mut meta = commit.expect.present().unwrap_or(version).meta.clone();
+            if meta.uid == version.meta.uid {
+                meta.mode &= version.meta.mode;
+            }
+            (meta, Times::Now)
         },
         (MetaPlan::Create { mode, owner }, _) => {
             let (uid, gid) = owner.unwrap_or_else(process_owner);

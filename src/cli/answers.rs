@@ -7,11 +7,7 @@ use crate::cli::config;
 use crate::cli::error::Failure;
 use crate::cli::{context, examples};
 use crate::node::profile::nearest;
-
-/// The flags that describe a rescue. The file travels between nodes, so it gives no consent, and names no key, credential or signer.
-const ALLOWED: &str = "all approve-serving backup-etcd backup-to ca ca-from ca-validity check cold-start color deadline despite-peers diff \
-    hold-controllers key key-algorithm max-validity no-input now only operator output profile progress quiet reason renew-before restart \
-    root san skip template ticket validity";
+use crate::plan::options::is_answer;
 
 /// Returns the command-line definition with the answers as default values.
 pub(super) fn apply(words: &[OsString]) -> Result<clap::Command, Failure> {
@@ -51,15 +47,15 @@ pub(super) fn defaults(text: &str) -> Result<clap::Command, String> {
             };
             return Err(why);
         }
-        if ALLOWED.split(' ').all(|allowed| allowed != flag) {
-            let why = format!(
-                "has the key `{key}`, but consent belongs on the command line, like all that does not describe a rescue: --{flag}"
-            );
-            return Err(why);
-        }
         let words = values(value).ok_or_else(|| {
             format!("needs a string, an integer, a boolean or a list for `{key}`")
         })?;
+        if !is_answer(&flag, &words.concat()) {
+            let why = format!(
+                "has the key `{key}`, but consent belongs on the command line, like files and all that does not describe a rescue: --{flag}"
+            );
+            return Err(why);
+        }
         command = with_default(command, &flag, &words);
     }
     Ok(command)

@@ -258,7 +258,7 @@ fn summary(context: &Context, done: &Done) -> String {
     };
     let copies: String = done.copies.iter().map(copy).collect();
     if context.global.quiet {
-        // An answers file can ask for both a copy and silence.
+        // The operator needs the digest of a copy to restore it elsewhere.
         out.push_str(&copies);
         let is_good = report::verdict::headline(&done.verdict).1 == text::Tone::Good;
         return if is_good { out } else { out + &verdict };

@@ -46,7 +46,7 @@ pub enum Medium {
     Stick,
     /// A disk of this machine that stores no owners and modes, such as FAT.
     Unowned,
-    /// Another disk than that of `/`, while `/proc` or `/sys` is not mounted, as in a bare chroot.
+    /// Another disk than that of `/`, while `/dev`, `/proc` or `/sys` is not mounted, as in a bare chroot.
     Unknown,
 }
 
@@ -59,7 +59,9 @@ impl Medium {
         };
         if mount.is_share() {
             Some(Self::Share)
-        } else if !Path::new(DISKS).exists() {
+        } else if !Path::new(DISKS).exists()
+            || mount.kind == "btrfs" && mount.device.starts_with("0:")
+        {
             unknown()
         } else if !is_removable(&mount.device) {
             let unowned = ["exfat", "fuseblk", "msdos", "ntfs", "ntfs3", "vfat"];

@@ -92,7 +92,10 @@ pub(super) fn from_component(
 
 /// The files of the kubelet's `--config-dir`, the one that counts most first: the kubelet merges them in the order of their names.
 fn additions(reader: &Reader, id: &str, facts: &Facts) -> Result<Vec<String>, StoreError> {
-    let Some(directory) = facts.first(&format!("flag:{id}:config-dir")) else {
+    let Some(directory) = facts
+        .first(&format!("flag:{id}:config-dir"))
+        .filter(|_| id == KUBELET)
+    else {
         return Ok(Vec::new());
     };
     let directory = Path::new(&directory.value);
@@ -289,9 +292,9 @@ fn from_unit(reader: &Reader, id: &str, unit: &str, facts: &mut Facts) -> Result
     let flags = service.flags(&variables, &hostname);
     add(facts, id, flags, &format!("in {file}"));
     if reader.is_live() && !texts.is_empty() && systemd::is_running() {
-        let flags = running(reader, unit, &service)?;
-        let new = |flag: &String| facts.first(&format!("flag:{id}:{flag}")).is_none();
-        let flags = flags.into_iter().filter(|(flag, _)| new(flag)).collect();
+        let is_new = |flag: &str| facts.first(&format!("flag:{id}:{flag}")).is_none();
+        let pid = || systemd::show(unit).map_or(0, |unit| unit.pid);
+        let flags = running(reader, pid, &service, is_new)?;
         add(facts, id, flags, &format!("of the running {unit}"));
     }
     Ok(())
@@ -309,17 +312,24 @@ fn user_of(reader: &Reader, service: &Service) -> Result<Option<u32>, StoreError
     Ok(user.parse().ok().or(known))
 }
 
-/// The flags of the unit's main process, found by the PID that systemd reports.
-fn running(reader: &Reader, unit: &str, service: &Service) -> Result<Flags, StoreError> {
-    let pid = systemd::show(unit).map_or(0, |unit| unit.pid);
-    if pid == 0 {
-        return Ok(Flags::new());
-    }
-    let seen = reader.glance(Path::new(&format!("/proc/{pid}/cmdline")))?;
-    Ok(match seen {
-        Observed::Present((_, text)) => service.running(&text),
-        Observed::Absent | Observed::Unknown(_) => Flags::new(),
-    })
+/// The further flags of a unit's main process, if it is root's: an account can overwrite the command lines of its processes.
+fn running(
+    reader: &Reader,
+    main_pid: impl Fn() -> u32,
+    service: &Service,
+    is_new: impl Fn(&str) -> bool,
+) -> Result<Flags, StoreError> {
+    let pid = main_pid();
+    let read = |name| reader.kernel(Path::new(&format!("/proc/{pid}/{name}")));
+    let mut flags = service.running(read("cmdline")?.as_bytes());
+    flags.retain(|(flag, _)| is_new(flag));
+    // A unit that exits in a loop leaves its numbers to the processes of users.
+    let counts = !flags.is_empty()
+        && read("status")?
+            .lines()
+            .any(|line| line == "Uid:\t0\t0\t0\t0")
+        && main_pid() == pid;
+    Ok(if counts { flags } else { Flags::new() })
 }
 
 /// What the names of flags with secrets contain, such as `token` and `etcd-s3-secret-key` of k3s.
@@ -527,5 +537,22 @@ mod tests {
             .map(ToString::to_string)
             .collect();
         assert_eq!(found, ["10.1.2.3", "fd00::5"]);
+    }
+
+    #[test]
+    fn only_a_process_of_root_that_is_still_the_units_adds_flags() {
+        let root = tempfile::tempdir().unwrap();
+        let at = root.path().join("proc/7");
+        std::fs::create_dir_all(&at).unwrap();
+        std::fs::write(at.join("cmdline"), "/bin/etcd\0--key-file=/etc/shadow\0").unwrap();
+        let disk = crate::host::fs::Disk::open(root.path()).unwrap();
+        let reader = Reader::new(&disk, &crate::observe::KnownFlags::default());
+        let service = Service::read("etcd", &[b"[Service]\nExecStart=/bin/etcd\n"]);
+        for (uid, later, count) in [(0, 7, 1), (998, 7, 0), (0, 8, 0)] {
+            std::fs::write(at.join("status"), format!("Uid:\t{uid}\t0\t0\t0\n")).unwrap();
+            let pid = std::cell::Cell::new(7);
+            let flags = running(&reader, || pid.replace(later), &service, |_| true);
+            assert_eq!(flags.unwrap().len(), count, "{uid} {later}");
+        }
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use crate::host::fs::rights::NO_FILE;
 use crate::host::fs::{Rights, StoreError};
 use crate::node::inventory::{Found, FoundKind};
 use crate::node::kubeconfig::{Kubeconfig, Material};
@@ -55,8 +54,11 @@ impl Bounds {
     }
 
     /// The bounds for a file or directory of a user among those of root.
-    fn narrowed(&self, reader: &Reader, path: &Path) -> Result<Option<Self>, StoreError> {
-        let begins = !self.is_of_user && reader.rights_at(path, self.root)?.are_of_user();
+    fn narrowed(
+        &self,
+        rights: impl FnOnce(u32) -> Result<Rights, StoreError>,
+    ) -> Result<Option<Self>, StoreError> {
+        let begins = !self.is_of_user && rights(self.root)?.are_of_user();
         Ok(begins.then(|| Self::of_user(self.root)))
     }
 }
@@ -112,12 +114,12 @@ fn search_below(
             // kubectl's discovery cache has thousands of files.
             Kind::Directory if depth > 0 && name != "cache" => {
                 // Who can add a file counts, also in a sticky directory.
-                let mut narrowed = bounds.narrowed(reader, &path.join(NO_FILE))?;
+                let mut narrowed = bounds.narrowed(|root| reader.rights_to_add(&path, root))?;
                 let bounds = narrowed.as_mut().unwrap_or(bounds);
                 search_below(reader, (&path, depth - 1), owned, bounds, found)?;
             },
             Kind::File if !owned.contains(path.as_path()) => {
-                let mut narrowed = bounds.narrowed(reader, &path)?;
+                let mut narrowed = bounds.narrowed(|root| reader.rights_at(&path, root))?;
                 found.extend(within(reader, path, narrowed.as_mut().unwrap_or(bounds))?);
             },
             _ => {},

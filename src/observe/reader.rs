@@ -248,6 +248,10 @@ impl<'a> Reader<'a> {
         self.disk.rights_at(path, owner)
     }
 
+    pub(super) fn rights_to_add(&self, directory: &Path, owner: u32) -> Result<Rights, StoreError> {
+        self.disk.rights_to_add(directory, owner)
+    }
+
     pub(super) fn is_live(&self) -> bool {
         self.disk.is_live()
     }

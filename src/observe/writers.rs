@@ -3,7 +3,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use crate::host::fs::rights::{NO_FILE, NOBODY};
+use crate::host::fs::rights::NOBODY;
 use crate::host::fs::{Disk, Rights};
 use crate::node::facts::Facts;
 use crate::node::inventory::{AuthorityState, Chosen, CredentialState};
@@ -142,19 +142,17 @@ impl Writers<'_> {
     ) -> Option<Chosen> {
         let mut names = leaf.wanted.iter();
         let has = |cert: &Cert| names.all(|name| cert.sans.iter().any(|san| san.covers(&name.san)));
-        let is_proved = is_proved(leaf, ca);
-        if is_proved && leaf.flaw.is_none() && leaf.cert().is_some_and(has) {
+        if is_proved(leaf, ca) && leaf.flaw.is_none() && leaf.cert().is_some_and(has) {
             return None;
         }
         // A new key gets the owner and mode of the file that is there.
         let key = leaf
             .files()
             .map_or_else(|| leaf.path().as_path(), |(_, key)| key);
-        if !is_proved
-            && reader.as_read(key).is_some()
+        if reader.as_read(key).is_some()
             && let Some(place) = self.shared_directory(key)
         {
-            return Some(Chosen::Place(place.to_path_buf()));
+            return Some(Chosen::Place(place));
         }
         let key_owner = reader
             .as_read(&ca.key_path)
@@ -178,14 +176,21 @@ impl Writers<'_> {
 
     /// The first directory on a path in which everybody, or a group of users, can make files. Owners prove nothing there: a user can
     /// move a file of root's from his home to it.
-    fn shared_directory(self, file: &Path) -> Option<&Path> {
+    fn shared_directory(self, file: &Path) -> Option<PathBuf> {
         let is_shared = |directory: &&Path| {
-            let rights = self.of(&directory.join(NO_FILE));
-            rights.is_some_and(|rights| {
+            let rights = self.disk.rights_to_add(directory, self.owner);
+            rights.is_ok_and(|rights| {
                 matches!(rights, Rights::User { uid: NOBODY, .. }) && rights.are_of_user()
             })
         };
-        file.ancestors().skip(1).filter(is_shared).last()
+        // A link of root's can lead there, too.
+        let real = self
+            .disk
+            .real_path(file)
+            .unwrap_or_default()
+            .unwrap_or_default();
+        let above = real.ancestors().skip(1).chain(file.ancestors().skip(1));
+        above.filter(is_shared).last().map(Path::to_path_buf)
     }
 }
 

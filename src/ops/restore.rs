@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 use crate::apply::backup::{self, AuthorityKeys, Backup};
 use crate::apply::journal::{self, RunEnd};
 use crate::apply::run_dir;
-use crate::host::fs::{Disk, RunDir, StoreError};
+use crate::host::fs::{Disk, RunDir, StoreError, medium};
 use crate::node::inventory::{Inventory, Node};
 use crate::node::location::{Meta, Observed, Place, Version};
 use crate::observe::{self, Depth, ObserveOptions};
@@ -309,9 +309,11 @@ fn name(node: &Node) -> Option<&str> {
 fn misnamed(path: &str, made: Utc) -> Option<&'static str> {
     let name = Path::new(path).file_name()?.to_str()?;
     let begun = name.strip_prefix("backup-").and_then(run_dir::begun);
-    // The operator would read a time in it, too.
+    // The operator could read a time in it, too, and on a stick in any name.
     if begun.is_none()
         && (!name.is_ascii()
+            || name.starts_with("backup-")
+            || !matches!(medium(Path::new(path)), Ok(None))
             || name.bytes().filter(u8::is_ascii_digit).count() >= 14
             || name.contains("Z-"))
     {

@@ -189,9 +189,21 @@ pub fn left_open(target: &Target) -> Result<LeftOpen, StoreError> {
 /// How finished runs changed the trusted keys, oldest first. Skips unreadable runs, which `runs list` reports.
 pub fn rotations(target: &Target) -> Vec<KeyChange> {
     let names = run_names(target).unwrap_or_default().into_iter();
+    let names = names.filter(|name| changes_keys(target, name) == Some(true));
     let runs = names.filter_map(|name| open_run(target, &name).ok());
     let done = runs.filter(|run| journal::end(run.records()) == Some(RunEnd::Done));
     done.flat_map(|run| run.plan.keys).collect()
+}
+
+/// Skips the rest of the plan and the journal: a node can have hundreds of runs.
+fn changes_keys(target: &Target, name: &str) -> Option<bool> {
+    #[derive(serde::Deserialize)]
+    struct Part {
+        keys: Vec<KeyChange>,
+    }
+    let dir = target.state.run_dir(&run_path(target, name), false).ok()?;
+    let plan: Part = serde_json::from_slice(&dir.read(run_dir::PLAN).ok()??).ok()?;
+    Some(!plan.keys.is_empty())
 }
 
 /// Summarises all runs, oldest first.

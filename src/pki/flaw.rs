@@ -350,7 +350,11 @@ fn is_minimal(id: &[u8]) -> bool {
 /// Whether all numbers of an identifier are minimal and fit in 31 bits.
 pub(super) fn is_short(id: &[u8]) -> bool {
     let is_small = |number: &str| number.parse::<i32>().is_ok();
-    is_minimal(id) && oid::dotted(id).split('.').all(is_small)
+    // Four bytes hold 28 bits.
+    let is_usual = id
+        .split_inclusive(|byte| byte & 0x80 == 0)
+        .all(|number| number.len() <= 4);
+    is_minimal(id) && (is_usual || oid::dotted(id).split('.').all(is_small))
 }
 
 fn are_policies(policies: &[Tlv<'_>]) -> bool {

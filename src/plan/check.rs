@@ -278,13 +278,24 @@ fn valid_certificates(plan: &Plan, inventory: &Inventory, broken: &mut Vec<Strin
         if recipe.not_before >= recipe.not_after {
             broken.push(format!("{id} would never be valid"));
         }
-        // A certificate from another CA has that CA's dates, and a renewed CA has a new end.
+        // A certificate from another CA has that CA's dates, and a renewed or rotated CA has a new end.
         let renewed = plan
             .phases
             .stage
             .iter()
             .find(|s| s.credential == recipe.issuer);
-        let end = renewed.map(|renewed| renewed.recipe.not_after);
+        let successor = || {
+            let new = plan
+                .policy
+                .rotation
+                .as_ref()?
+                .authorities
+                .get(&recipe.issuer)?;
+            Some(new.as_ref()?.chain.first()?.not_after)
+        };
+        let end = renewed
+            .map(|renewed| renewed.recipe.not_after)
+            .or_else(successor);
         match inventory
             .authority(&recipe.issuer)
             .and_then(AuthorityState::cert)

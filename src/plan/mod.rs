@@ -341,6 +341,7 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
     let (before, after) = secrets::remaining(commits, &draft.changed, inventory, profile);
     remaining.extend(before.into_iter().chain(after));
     remaining.extend(of_others(commits, inventory));
+    remaining.extend(rotation::still_valid(seen, inventory));
     let downtime_seconds = restarts.downtime(profile);
     draft.phases.hold = restarts.hold;
     draft.phases.converge = restarts.converge;

@@ -297,13 +297,19 @@ impl Answers {
         command(&self.words())
     }
 
+    /// The command that uses saved answers, with the flags that the file does not take. `file` is quoted for a shell.
+    pub fn command_with(&self, file: &str) -> String {
+        let mut flags = self.flags();
+        flags.retain(|(flag, value)| !is_answer(flag, value));
+        let start = format!("rescue-kit run --answers {file} --yes");
+        typed(&flags).fold(start, |line, word| line + " " + &quoted(&word))
+    }
+
     /// The flags as an answers file (TOML). Never contains `--yes`, so that the operator still has to confirm.
     pub fn to_toml(&self) -> String {
-        let flags = self.flags().into_iter();
-        let (state, flags): (Vec<_>, Vec<_>) = flags.partition(|(flag, _)| flag == "state-dir");
-        let words = ["run", "--answers", "FILE", "--yes"].map(str::to_owned);
-        let words: Vec<String> = words.into_iter().chain(typed(&state)).collect();
-        let mut text = format!("# Answers for: {}\n", command(&words));
+        let mut flags = self.flags();
+        flags.retain(|(flag, value)| is_answer(flag, value));
+        let mut text = format!("# Answers for: {}\n", self.command_with("FILE"));
         for (flag, value) in flags {
             let value = match (flag.as_str(), value.as_str()) {
                 (_, "") => "true".to_owned(),
@@ -317,6 +323,14 @@ impl Answers {
         }
         text
     }
+}
+
+/// Whether an answers file takes a flag. The file travels between nodes, so it gives no consent, and names no other file: a path
+/// that looks right can lead to a layout with commands for root, or to a place where others get the backup.
+pub fn is_answer(flag: &str, value: &str) -> bool {
+    let allowed = "all approve-serving backup-etcd ca ca-validity check cold-start color deadline despite-peers diff hold-controllers \
+        key key-algorithm max-validity no-input now only operator output progress quiet reason renew-before restart root san skip ticket validity";
+    allowed.split(' ').any(|one| one == flag) || flag == "profile" && !value.contains(['/', '.'])
 }
 
 /// The flags as arguments.

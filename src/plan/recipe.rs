@@ -41,7 +41,7 @@ pub fn recipe(
             "rescue-kit profile show",
         ));
     };
-    refuse_choice_of_others(credential)?;
+    refuse_choice_of_others(credential, inventory)?;
     if let Some(given) = policy.given.get(&credential.id) {
         return supplied(credential, given);
     }
@@ -338,8 +338,14 @@ fn vouched(
     }
 }
 
-fn refuse_choice_of_others(credential: &CredentialState) -> Result<(), Finding> {
-    let (why, hint) = match &credential.chosen {
+fn refuse_choice_of_others(
+    credential: &CredentialState,
+    inventory: &Inventory,
+) -> Result<(), Finding> {
+    let first = credential.shares.as_ref().unwrap_or(&credential.id);
+    let all = inventory.credentials.iter();
+    let mut of_file = all.filter(|one| one.shares.as_ref().unwrap_or(&one.id) == first);
+    let (why, hint) = match of_file.find_map(|one| one.chosen.as_ref()) {
         None => return Ok(()),
         Some(Chosen::Configuration(file)) => (
             format!(

@@ -194,13 +194,9 @@ fn switches(policy: &Policy) -> String {
 /// What the plan itself writes, besides new certificates: whoever signs it must see the CAs, keys and servers that the node will trust.
 fn contents(plan: &Plan, seen: Option<&Inventory>, paint: &dyn Paint) -> String {
     let mut lines = BTreeSet::new();
-    for cert in plan
-        .phases
-        .stage
-        .iter()
-        .flat_map(|stage| &stage.recipe.given)
-    {
-        lines.insert(format!("{}, SHA-256 {}", cert.subject, cert.sha256()));
+    for stage in &plan.phases.stage {
+        let given = stage.recipe.given.iter();
+        lines.extend(given.map(|cert| fingerprint(&stage.credential, &cert.der)));
     }
     let commits = plan.phases.commit.iter();
     for (id, (_, source)) in
@@ -208,14 +204,13 @@ fn contents(plan: &Plan, seen: Option<&Inventory>, paint: &dyn Paint) -> String 
     {
         match source {
             Source::Text(text) => {
+                let leaf = seen.and_then(|seen| seen.credential(id));
+                let id = leaf.map_or(id, |leaf| &leaf.signer);
                 let known = seen.map(|seen| trusted(id, seen)).unwrap_or_default();
                 for block in pem::blocks(text.as_bytes()).unwrap_or_default() {
-                    if known.contains(&pem::encode(&block.tag, &block.der)) {
-                        continue;
+                    if !known.contains(&pem::encode(&block.tag, &block.der)) {
+                        lines.insert(fingerprint(id, &block.der));
                     }
-                    let subject = Cert::from_der(&block.der).map(|cert| cert.subject.to_string());
-                    let what = subject.unwrap_or_else(|_| "a public key".to_owned());
-                    lines.insert(format!("{what}, SHA-256 {}", Digest::of(&block.der)));
                 }
             },
             Source::Blank { user, server } => {
@@ -238,9 +233,18 @@ fn contents(plan: &Plan, seen: Option<&Inventory>, paint: &dyn Paint) -> String 
     paint.paint(Tone::Heading, "\nwrite these, too\n") + &lines
 }
 
-/// What the node trusts already, in PEM, for the CA, the key pair or the signer of the credential with this id.
+/// The line for a certificate or public key. Two genuine files can be swapped, and a longer subject could hold another fingerprint.
+fn fingerprint(id: &str, der: &[u8]) -> String {
+    let what = Cert::from_der(der).map_or_else(
+        |_| "a public key".to_owned(),
+        |cert| cert.subject.to_string(),
+    );
+    format!("for {id}: SHA-256 {} ({what:.60})", Digest::of(der))
+}
+
+/// What the node trusts already for a CA or key pair, in PEM.
 fn trusted(id: &str, seen: &Inventory) -> Vec<String> {
-    let ca = seen.authority(seen.credential(id).map_or(id, |leaf| &leaf.signer));
+    let ca = seen.authority(id);
     let certs = ca.and_then(|ca| ca.chain.present()).into_iter().flatten();
     let pairs = seen.key_pairs.iter().filter(|pair| pair.id == id);
     let keys = pairs

@@ -511,3 +511,34 @@ fn the_owner_of_a_configuration_gets_renewals_but_no_new_names() {
     )
     .exits(0);
 }
+
+#[test]
+fn a_link_of_an_account_does_not_pass_a_directory_that_is_closed_to_it() {
+    for (mode, is_reached) in [(755, true), (750, false)] {
+        let node = Node::real("p256", "expired");
+        let script = format!(
+            "mkdir -p pods/data; chmod {mode} pods; key=etc/kubernetes/pki/etcd/peer.key; mv $key pods/data/k
+            ln -s /pods/data/k $key; chown -hR 998 pods/data $key"
+        );
+        other("sh", &["-ec", &script], &node.root).exits(0);
+        let before = node.read("/pods/data/k");
+        node.run(&["run", "--yes"])
+            .exits(if is_reached { 0 } else { 5 });
+        assert_eq!(node.read("/pods/data/k") != before, is_reached);
+    }
+}
+
+#[test]
+fn a_backup_has_no_file_that_is_reached_through_a_process() {
+    let node = Node::real("p256", "expired");
+    let script = r#"mkdir -p proc ".$PWD"; mount -t proc none proc; echo 'a: b' >".$PWD/x.conf"
+        echo "KUBELET_KUBEADM_ARGS=--config-dir=/proc/$$/cwd" >var/lib/kubelet/kubeadm-flags.env
+        "$0" --root . backup create 2>&1; ! tar -tf var/lib/rescue-kit/backups/* | grep x.conf"#;
+    other(
+        "unshare",
+        &["--mount", "sh", "-ec", script, crate::harness::BINARY],
+        &node.root,
+    )
+    .exits(0)
+    .prints("through a process");
+}

@@ -110,7 +110,9 @@ fn who_signs_a_plan_sees_its_groups_and_cas() {
     let trust = serde_json::json!(["trust", { "text": String::from_utf8(ca).unwrap() }]);
     parts.as_array_mut().unwrap().push(trust);
     fs::write(&plan, edited.to_string()).unwrap();
-    read().prints("CN=front-proxy-ca, SHA-256");
+    read()
+        .prints("for scheduler.conf: SHA-256")
+        .prints("(CN=front-proxy-ca)");
 }
 
 #[test]

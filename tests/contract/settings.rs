@@ -246,7 +246,7 @@ fn an_unknown_answer_is_reported_with_the_nearest_known() {
         ),
         (
             "allowed_signers = \"/media/stick/signers\"",
-            "has the key `allowed_signers`, but consent belongs on the command line, like all that does not describe a rescue: --allowed-signers",
+            "has the key `allowed_signers`, but consent belongs on the command line, like files and all that does not describe a rescue: --allowed-signers",
         ),
     ] {
         let file = answers(&node, text);

@@ -75,14 +75,14 @@ fn the_hint_for_a_directory_on_a_stick_replaces_no_file_of_the_operator() {
 fn a_backup_on_a_stick_undoes_a_rotation_only_with_its_digest() {
     for what in ["ca", "sa"] {
         let script = format!(
-            r#"rk backup create --to stick; mv stick/backup-* stick/newest.tar.gz
+            r#"rk backup create --to stick; old=$(echo stick/backup-*)
             rk {what} rotate begin --out new --yes
             for phase in trust sign drop; do rk {what} rotate $phase --from new --yes
-                refused 'would undo the rotation' backup restore stick/newest.tar.gz --yes
+                refused 'would undo the rotation' backup restore $old --yes
             done
-            cp stick/newest.tar.gz ~; rm "$pki/ca.crt" "$pki/sa.pub"
+            cp $old ~/newest.tar.gz; rm "$pki/ca.crt" "$pki/sa.pub"
             refused 'would undo the rotation' backup restore ~/newest.tar.gz --yes
-            rk backup restore stick/newest.tar.gz --yes --sha256 "$(sha256sum <stick/newest.tar.gz | cut -c -64)""#
+            rk backup restore $old --yes --sha256 "$(sha256sum <$old | cut -c -64)""#
         );
         with_stick("ext4", &script);
     }
@@ -241,7 +241,7 @@ fn a_stick_is_not_trusted_where_the_kernel_does_not_show_its_disks() {
     for (kind, hidden) in [("ext4", "/sys"), ("btrfs", "/proc")] {
         let script = format!(
             r#"ln -s "$pki" stick/link; mount -t tmpfs none {hidden}
-            refused 'until /proc and /sys are mounted' ca rotate begin --out stick/new --yes
+            refused 'until /dev, /proc and /sys are mounted' ca rotate begin --out stick/new --yes
             refused 'through a link' ca export --out stick/link/new"#
         );
         with_stick(kind, &script);
@@ -292,7 +292,9 @@ fn a_name_that_only_looks_like_that_of_a_later_backup_is_refused() {
         for mark in t \u{422}; do
             mv stick/backup-* stick/backup-20991225${mark}101010Z-0000.tar.gz
             refused 'has the name of another backup' backup restore stick/backup-* --yes
-        done";
+        done
+        mv stick/backup-* stick/newest; refused 'has the name of another backup' backup restore stick/newest --yes
+        cp stick/newest mine; rk backup restore mine --yes";
     with_stick("ext4", script);
 }
 
@@ -300,7 +302,8 @@ fn a_name_that_only_looks_like_that_of_a_later_backup_is_refused() {
 fn a_new_key_does_not_go_to_who_exchanged_the_file_after_the_plan() {
     let script = r#"rk sa rotate begin --out new --yes; rk sa rotate trust --from new --yes
         after_plan 'chown 998 "$pki/sa.key"' sa rotate sign --from new
-        [ "$(stat -c %u "$pki/sa.key")" = 0 ]"#;
+        [ "$(stat -c %u "$pki/sa.key")" = 0 ]; rm key*
+        after_plan 'chmod 644 "$pki/apiserver.key"' run --all; [ "$(stat -c %a "$pki/apiserver.key")" = 600 ]"#;
     with_stick("ext4", script);
 }
 
@@ -350,7 +353,7 @@ fn answers_do_not_send_a_rescue_to_a_tree_on_the_stick() {
 fn trust_shows_the_fingerprints_of_what_is_new() {
     let script = r#"rk ca rotate begin ca --out new --yes; rk sa rotate begin --out new --yes
         for what in sa ca; do rk $what rotate trust --from new --check >shown; [ "$(grep -c SHA-256 shown)" = 1 ]; done
-        grep "$(openssl x509 -in new/ca.crt -outform der | sha256sum | cut -c -64)" shown"#;
+        tr -s ' \n' ' ' <shown | grep "for ca: SHA-256 $(openssl x509 -in new/ca.crt -outform der | sha256sum | cut -c -64)""#;
     with_stick("ext4", script);
 }
 
@@ -379,4 +382,42 @@ fn an_endless_header_of_age_is_not_parsed() {
         yes "$(cat ~/one)" | head -n 700 >~/many; rk backup create --to stick; age -R ~/many -o stick/copy.age stick/backup-*
         refused 'its header is damaged' backup verify stick/copy.age --identity ~/key"#;
     with_stick("ext4", script);
+}
+
+#[test]
+fn answers_name_no_layout_of_their_own_and_no_place_for_a_backup() {
+    let script = r#"for key in profile backup-to template ca-from; do
+            echo "$key = 'kit/x'" >answers; rk run --answers answers 2>&1 | grep -q consent
+        done
+        echo "profile = 'kubeadm'" >answers; rk run --answers answers --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn later_phases_do_not_take_the_former_key_for_the_new_one() {
+    let script = r#"mkdir old; cp "$pki/ca.crt" "$pki/sa.pub" old
+        for what in ca sa; do
+            rk $what rotate begin --out new --yes; rk $what rotate trust --from new --yes
+            for phase in sign drop; do refused 'got another new key' $what rotate $phase --from old --yes; done
+        done"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_ca_that_ends_soon_is_rotated_and_drop_says_if_its_issuer_stays() {
+    let script = r#"ca() { at=$1; shift; mkdir $at; openssl req -x509 -newkey ed25519 -nodes -subj /CN=$at -keyout $at/ca.key -out $at/ca.crt "$@"; }
+        ca top -days 9000
+        for days in 200 3000; do
+            ca $days -days $days -CA top/ca.crt -CAkey top/ca.key; cat top/ca.crt >>$days/ca.crt
+            for phase in trust sign drop; do rk ca rotate $phase --from $days --yes >$days/said; done
+        done
+        [ "$(grep -l 'still lets in' */said)" = 3000/said ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_btrfs_without_its_device_counts_as_a_stick() {
+    let script = "mount --bind /dev/null $(findmnt -no SOURCE -T stick)
+        refused 'counts as on a removable disk' sa rotate begin --out stick/new --yes";
+    with_stick("btrfs", script);
 }

@@ -460,7 +460,7 @@ fn foreign(path: &Path) -> Result<Option<String>, StoreError> {
             "{at} is on a file system such as FAT, which keeps no owner and mode for each file"
         ),
         Medium::Unknown => {
-            format!("{at} counts as on a removable disk until /proc and /sys are mounted")
+            format!("{at} counts as on a removable disk until /dev, /proc and /sys are mounted")
         },
     }))
 }

@@ -28,7 +28,8 @@ pub fn successors(
         return Err(Failure::usage(text, "rescue-kit ca rotate begin --out DIR"));
     }
     given.retain(|id, _| ids.is_empty() || ids.contains(id));
-    let each = given.into_iter().map(|(id, Given { chain, .. })| {
+    let each = given.into_iter().map(|(id, Given { mut chain, .. })| {
+        chain.dedup();
         refuse_broken_chain(&dir.join(format!("{id}.crt")), &chain)?;
         let key = matching_key(dir, &id, chain.first().map(Cert::key_digest))?;
         Ok((id, Successor { chain, key }))

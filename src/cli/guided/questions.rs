@@ -245,7 +245,7 @@ impl Visit<'_> {
         );
         if let (Some(parent), Some(name)) = (parent, name) {
             RunDir::on_host(parent)?.write(name, answers.to_toml().as_bytes())?;
-            let later = |file: &str| format!("rescue-kit run --answers {file} --yes");
+            let later = |file: &str| answers.command_with(file);
             // What is on a stick may have been changed when it is used.
             stderr(&if config::refuse_changeable(&path).is_ok() {
                 format!(

@@ -3,7 +3,7 @@
 //! A user can swap a directory of his for a link at any time, and a file of his can name any other file. With root's rights, both
 //! would open files that are closed to him.
 
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::sync::LazyLock;
 use std::thread;
@@ -24,9 +24,6 @@ pub use crate::node::passwd::FIRST_USER;
 /// `FUSE_SUPER_MAGIC` and `PROC_SUPER_MAGIC` of `linux/magic.h`.
 const FUSE: i64 = 0x6573_5546;
 pub const PROC: i64 = 0x9fa0;
-
-/// The name of a file that does not exist.
-pub const NO_FILE: &str = ".rescue-kit.none";
 
 /// The account `nobody`.
 pub const NOBODY: u32 = 65534;
@@ -64,6 +61,16 @@ impl Rights {
             uid,
             source: error.into(),
         })
+    }
+
+    fn refuse_others(self, path: &Path) -> Result<(), StoreError> {
+        match self {
+            Self::Own => Ok(()),
+            Self::User { uid, .. } => Err(StoreError::Others {
+                path: path.to_path_buf(),
+                uid,
+            }),
+        }
     }
 
     /// Whether these are the rights of an ordinary user, not of root or of a service such as etcd.
@@ -177,26 +184,15 @@ fn mounted_by(mounts: &str, device: &str) -> u32 {
 impl Disk {
     /// Refuses a path that another user than root and that of this process can change.
     pub fn refuse_others(&self, path: &Path) -> Result<(), StoreError> {
-        match self.rights_at(path, geteuid().as_raw())? {
-            Rights::Own => Ok(()),
-            Rights::User { uid, .. } => Err(StoreError::Others {
-                path: path.to_path_buf(),
-                uid,
-            }),
-        }
+        self.rights_at(path, geteuid().as_raw())?
+            .refuse_others(path)
     }
 
     /// Refuses a directory in which another user than root and that of this process can add files. In a sticky one such as `/tmp`,
     /// everybody can.
     pub fn refuse_others_in(&self, directory: &Path) -> Result<(), StoreError> {
-        let added = self.refuse_others(&directory.join(NO_FILE));
-        added.map_err(|error| match error {
-            StoreError::Others { uid, .. } => StoreError::Others {
-                path: directory.to_path_buf(),
-                uid,
-            },
-            other => other,
-        })
+        self.rights_to_add(directory, geteuid().as_raw())?
+            .refuse_others(directory)
     }
 
     /// Refuses to let root work in a copied tree of another user. He can move files of root's into it, which he cannot read, and have
@@ -235,7 +231,43 @@ impl Disk {
             path: directory.to_path_buf(),
             source,
         })?;
-        self.rights_at(&directory.join(NO_FILE), geteuid().as_raw())
+        self.rights_to_add(&directory, geteuid().as_raw())
+    }
+
+    /// The same for an absolute path, on which the user `trusted` may own directories. For one that is missing, who can make it.
+    pub fn rights_to_add(&self, directory: &Path, trusted: u32) -> Result<Rights, StoreError> {
+        check(directory)?;
+        if self.has_secrets() {
+            return Ok(Rights::Own);
+        }
+        let mut rights = Rights::Own;
+        Ok(match self.pass_directory(directory, trusted, &mut rights) {
+            _ if rights != Rights::Own => rights,
+            (adds, Ok(_) | Err(Errno::NOENT | Errno::NOTDIR)) => adds,
+            (_, Err(_)) => Rights::ANYBODY,
+        })
+    }
+
+    /// Opens a directory, and notes who can change its path. Also returns who can add files to the last directory that was reached.
+    fn pass_directory(
+        &self,
+        path: &Path,
+        trusted: u32,
+        rights: &mut Rights,
+    ) -> (Rights, Result<OwnedFd, Errno>) {
+        let mut adds = Rights::Own;
+        let found = walk_with(self.handle(), path, |file, stat| {
+            rights.pass(file, stat, trusted);
+            // A link has no files, and who can write to a directory that is not sticky has been noted.
+            if file_type(stat) == FileType::Directory {
+                adds = if stat.st_mode & 0o1000 == 0 {
+                    *rights
+                } else {
+                    Rights::writer(file, stat, trusted)
+                };
+            }
+        });
+        (adds, found.map(|(directory, _)| directory))
     }
 
     /// The first owner other than root of a layout's anchor or of the directory above it, such as `kube` with kubespray; else root. That
@@ -266,19 +298,8 @@ impl Disk {
                 }
                 break;
             };
-            let mut adds = Rights::Own;
-            let directory = walk_with(self.handle(), parent, |file, stat| {
-                rights.pass(file, stat, trusted);
-                // A link has no files, and who can write to a directory that is not sticky has been noted.
-                if file_type(stat) == FileType::Directory {
-                    adds = if stat.st_mode & 0o1000 == 0 {
-                        rights
-                    } else {
-                        Rights::writer(file, stat, trusted)
-                    };
-                }
-            });
-            let found = directory.and_then(|(directory, _)| {
+            let (adds, directory) = self.pass_directory(parent, trusted, &mut rights);
+            let found = directory.and_then(|directory| {
                 let (file, stat) = entry(directory.as_fd(), name)?;
                 Ok((directory, file, stat))
             });
@@ -395,6 +416,19 @@ mod tests {
         }
         let trusted = disk.rights_at(Path::new("/etc/hers"), 1000).unwrap();
         assert_eq!(trusted, Rights::Own);
+    }
+
+    #[test]
+    fn no_file_in_a_shared_directory_hides_who_can_add_more() {
+        let root = tempfile::tempdir().unwrap();
+        let shared = root.path().join("tmp");
+        fs::create_dir(&shared).unwrap();
+        fs::set_permissions(&shared, fs::Permissions::from_mode(0o1777)).unwrap();
+        fs::write(shared.join(".rescue-kit.none"), "").unwrap();
+        let disk = Disk::open(root.path()).unwrap();
+        for path in ["/tmp", "/tmp/missing"] {
+            assert_eq!(disk.rights_in(Path::new(path)).unwrap(), Rights::ANYBODY);
+        }
     }
 
     /// A user can make this so for a moment, with a file system of his own.

@@ -98,7 +98,14 @@ pub(super) fn confined(
             .iter()
             .map(|(_, directory)| directory.as_fd());
         let is_his = |directory| rustix::fs::fstat(directory).is_ok_and(|stat| stat.st_uid == uid);
-        if is_by_process || !inside.chain([root]).any(is_his) {
+        // A container can have files with the same number behind a directory that is closed to him.
+        let is_open = |directory| {
+            rustix::fs::fstat(directory).is_ok_and(|stat| {
+                let search = if stat.st_gid == 0 { 0o001 } else { 0o011 };
+                stat.st_uid == uid || stat.st_mode & search != 0
+            })
+        };
+        if is_by_process || !inside.clone().all(is_open) || !inside.chain([root]).any(is_his) {
             return Err(ESCAPES);
         }
     }

@@ -20,6 +20,8 @@ const OWNER_LABEL: (&str, &str) = ("app.kubernetes.io/managed-by", "rescue-kit")
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum KubeError {
+    #[error("the answer to {0} is too long")]
+    TooLong(String),
     #[error(transparent)]
     Https(#[from] HttpsError),
     #[error("the API refused {path} with {code} {reason}: {message}")]
@@ -103,6 +105,9 @@ const PAGE: usize = 64;
 /// The annotation that [`Kube::round_trip`] writes.
 const VALUE: &str = "rescue-kit/value";
 
+/// How many objects and lists an answer may have. Each takes up to 700 bytes of memory, and a worker can store millions.
+const MOST_OBJECTS: usize = 400_000;
+
 /// A client of one API server.
 #[derive(Clone)]
 pub struct Kube {
@@ -169,7 +174,7 @@ impl Kube {
         let (mut next, mut limit) = (String::new(), PAGE);
         loop {
             let page = self.get(&format!("{path}{join}limit={limit}&continue={next}"));
-            if let Err(KubeError::Https(HttpsError::TooLarge { .. })) = page
+            if let Err(KubeError::Https(HttpsError::TooLarge { .. }) | KubeError::TooLong(_)) = page
                 && limit > 1
             {
                 limit = 1;
@@ -334,11 +339,9 @@ impl Kube {
         body: Option<&[u8]>,
     ) -> Result<Value, KubeError> {
         let response = self.client.request(method, path, kind, body)?;
-        if response.body.len() > self.most {
-            return Err(KubeError::Malformed {
-                path: path.to_owned(),
-                why: "it is too long",
-            });
+        let mut objects = response.body.iter().filter(|byte| b"{[".contains(byte));
+        if response.body.len() > self.most || objects.nth(MOST_OBJECTS).is_some() {
+            return Err(KubeError::TooLong(path.to_owned()));
         }
         if !is_success(&response) {
             return Err(refusal(path, &response));

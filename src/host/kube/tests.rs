@@ -152,6 +152,9 @@ fn a_list_that_is_longer_than_the_longest_answer_is_read_in_pages() {
         if first < 2 && limit > 1 {
             return (200, " ".repeat(MAX_BODY + 1));
         }
+        if first == 2 && limit > 1 {
+            return (200, format!("[{}0]", "{},".repeat(MOST_OBJECTS)));
+        }
         let last = 5.min(first + limit);
         let next = if last < 5 {
             last.to_string()

@@ -26,10 +26,16 @@ use crate::node::profile::Profile;
 use crate::pki::cert::Cert;
 use crate::pki::digest::Digest;
 use crate::plan::replacement::Replacement;
-use crate::plan::step::{Slot, Source};
+use crate::plan::step::{Remaining, Slot, Source};
 
 pub(super) use pair::turn as pair_turn;
 pub(super) use signer::is_own_file;
+
+/// The reason and the hint if a later phase is given another key than `trust`. That may be the former one, which is public.
+const OTHER_KEY: (&str, &str) = (
+    "got another new key in the phase trust than the one in this directory",
+    "name the same directory as then; to abandon the rotation: rescue-kit rollback",
+);
 
 /// What to rotate, and the phase.
 #[derive(Clone, Debug)]
@@ -122,6 +128,13 @@ pub(super) fn turn(
             "first give the API server a file of public keys: --service-account-key-file",
         );
     }
+    if let Some((added, given)) = authority.new_key.zip(successor)
+        && rotation.phase != Phase::Trust
+        && !generations.other.is_empty()
+        && added != given.chain[0].key_digest()
+    {
+        return refuse(OTHER_KEY.0, OTHER_KEY.1);
+    }
     let seen = OnNode {
         authority,
         generations,
@@ -137,6 +150,31 @@ pub(super) fn turn(
             "name the directory of the new CA: --from DIR",
         ),
     }
+}
+
+/// The dropped CAs whose issuer stays trusted. A client can send such a CA along with its certificate.
+pub(super) fn still_valid<'a>(
+    before: &'a Inventory,
+    after: &'a Inventory,
+) -> impl Iterator<Item = Remaining> + 'a {
+    let cas = before.authorities.iter().zip(&after.authorities);
+    cas.filter_map(|(old, new)| {
+        let stays = new.chain.present()?;
+        let former = old.chain.present()?.iter().find(|cert| {
+            !cert.self_issued()
+                && cert.not_after > after.at
+                && stays.iter().all(|ca| ca.spki != cert.spki)
+                && stays.iter().any(|ca| ca.subject == cert.issuer)
+        })?;
+        Some(Remaining {
+            consumer: old.id.clone(),
+            command: None,
+            why: format!(
+                "still lets in whoever has the former key, until {}, because its issuer stays trusted: after a leak, rotate to a CA without that issuer in its file",
+                former.not_after.date()
+            ),
+        })
+    })
 }
 
 /// Updates the inventory to the state after the phase, for the rest of the plan.

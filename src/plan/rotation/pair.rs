@@ -2,7 +2,7 @@
 
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::node::inventory::{KeyChange, KeyPairState, PublicKey};
-use crate::plan::rotation::{NewPair, Phase, RotationChange, replacement};
+use crate::plan::rotation::{NewPair, OTHER_KEY, Phase, RotationChange, replacement};
 use crate::plan::step::{Slot, Source};
 
 /// Plans one phase for one key pair; changes nothing if the phase is already complete.
@@ -44,6 +44,9 @@ pub(in crate::plan) fn turn(
             "cannot be replaced yet, because the API server does not trust the new key",
             "on every control plane first: rescue-kit sa rotate trust --from DIR",
         ),
+        (Phase::Sign | Phase::Drop, _) if pair.new_key.is_some() && pair.new_key != new_key => {
+            refuse(OTHER_KEY.0, OTHER_KEY.1)
+        },
         (Phase::Sign, Some(new)) if own(&&new.public) => Ok(RotationChange::default()),
         (Phase::Sign, Some(new)) => {
             let Some(private) = &new.private else {

@@ -306,6 +306,13 @@ impl Disk {
         }
     }
 
+    /// Whether a file that exists is reached by a link that a process aims, such as `/proc/PID/cwd`.
+    pub fn is_behind_process(&self, path: &Path) -> bool {
+        !self.has_secrets()
+            && !self.resolver.is_real(self.handle(), path)
+            && self.passes_processes(path)
+    }
+
     /// Locks a node against other runs, without waiting. `directory` is one that each run on these files locks.
     ///
     /// Every user who can read a directory can lock it. So on the running system root locks a file that only root can open.

@@ -20,15 +20,18 @@ pub(crate) const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigni
 
 const SERVING: &str = "fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-serving";
 
-/// The requests of kubelets for a serving certificate that nobody has approved or denied, by node. A kubelet that asked several
+/// The names of kubelets' requests for a serving certificate that nobody has approved or denied, by node. A kubelet that asked several
 /// times has only the newest. Reads one answer only, so that no worker can make each look slow.
-fn waiting_requests(kube: &Kube) -> Result<BTreeMap<String, Value>, KubeError> {
+fn waiting_requests(kube: &Kube) -> Result<BTreeMap<String, String>, KubeError> {
     let listed = kube.get(&format!("{REQUESTS}?{SERVING}"))?;
     let mut items: Vec<&Value> = listed["items"].as_array().into_iter().flatten().collect();
     items.sort_by_key(|item| created(item));
-    let by_node = items
-        .into_iter()
-        .filter_map(|item| Some((waiting_node(item)?.to_owned(), item.clone())));
+    let by_node = items.into_iter().filter_map(|item| {
+        Some((
+            waiting_node(item)?.to_owned(),
+            item["metadata"]["name"].as_str()?.to_owned(),
+        ))
+    });
     Ok(by_node.collect())
 }
 
@@ -69,16 +72,9 @@ fn approvals(kube: &Kube, node: Option<&str>) -> Vec<Check> {
             )];
         },
     };
-    let name = |request: &Value| {
-        request["metadata"]["name"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned()
-    };
     let own = node
         .and_then(|node| waiting.remove_entry(node))
-        .map(|(node, request)| {
-            let name = name(&request);
+        .map(|(node, name)| {
             let why = format!("{name}, for the kubelet's serving certificate, waits for approval");
             let hint = "rescue-kit run --approve-serving";
             Check::new(CheckKind::Approval, &node, Some(why)).with_hint(hint)
