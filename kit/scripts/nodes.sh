@@ -85,12 +85,9 @@ fetch_audits() {
 dead='' alive=''
 for host; do
 	echo "== $host: inspect" >&2
-	on "$host" sh -c 'umask 022 && cat >"$0.new" && chmod 755 "$0.new" && mv "$0.new" "$0"' "$program" <"$kit/rescue-kit"
-	seen=$(on "$host" "$program" inspect --output json) || [ $? -eq 3 ]
-	case $seen in
-	*'"identity":"absent"'*) dead="$dead $host" ;;
-	*) alive="$alive $host" ;;
-	esac
+	shown "$host" sh -c 'umask 022 && cat >"$0.new" && chmod 755 "$0.new" && mv "$0.new" "$0"' "$program" <"$kit/rescue-kit"
+	(ulimit -f "$most_blocks" && on "$host" "$program" inspect --output json >"$work/seen") || [ $? -eq 3 ]
+	if grep -q '"identity":"absent"' "$work/seen"; then dead="$dead $host"; else alive="$alive $host"; fi
 done
 for host in $dead $alive; do
 	echo "== $host: run" >&2

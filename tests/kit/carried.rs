@@ -11,7 +11,8 @@ use crate::harness::{Node, other, run};
 const PROGRAMS: [(&str, &str); 3] = [
     (
         "ssh",
-        r#"[ ! /dev/stdin -ef keyboard ] || rm keyboard; printf '\302'>&2; for line; do :; done; exec sh -c "$line""#,
+        r#"[ ! /dev/stdin -ef keyboard ] || rm keyboard; printf '\302'>&2; for line; do :; done
+        case $line in *umask*) printf '\033[8m' ;; esac; exec sh -c "$line""#,
     ),
     ("systemctl", "exit 3"),
     (
@@ -57,7 +58,7 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
             bench.path("keyboard").exists(),
             "a node could read the keyboard"
         );
-        assert!(ran.stderr.is_ascii());
+        assert!(ran.stderr.is_ascii() && !ran.stdout.contains(&0x1b));
         let said = String::from_utf8_lossy(&ran.stdout).into_owned();
         assert!(
             ran.status.success(),
