@@ -10,6 +10,15 @@
       ansible.builtin.meta: clear_facts
       tags: always
 
+    # Earlier releases may run the templates in a node's answer, and only warn of `requires_ansible`.
+    - name: Require ansible-core 2.19
+      ansible.builtin.assert:
+        that: ansible_version.full is version('2.19', '>=')
+        fail_msg: use ansible-core 2.19 or later
+        quiet: true
+      run_once: true
+      tags: always
+
     # A node chooses its name when it joins. As `localhost` it would get the tasks of the controller; as `workers` it would hide that group.
     - name: Refuse names that mean something else to Ansible
       ansible.builtin.assert:

@@ -67,6 +67,11 @@ class AnswersOfNodes(unittest.TestCase):
         with self.assertRaisesRegex(AnsibleActionFail, "larger than 4 MiB"):
             rescue_kit.ended("verify", 0, left)
 
+    def test_a_deep_answer_fails_the_task_of_its_own_node(self):
+        left = {"stdout": b'{"manifest":' + b"[" * 200 + b"]" * 200 + b"}", "stderr": b""}
+        with self.assertRaisesRegex(AnsibleActionFail, "nested too deeply"):
+            rescue_kit.ended("csr generate --out -", 0, left)
+
     def test_only_new_audits_are_written(self):
         with tempfile.TemporaryDirectory() as audits:
             pathlib.Path(audits, "known.tar.gz").write_text("first")

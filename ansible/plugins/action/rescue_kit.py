@@ -53,6 +53,7 @@ MOST_AUDITS, USUAL_AUDIT = 1 << 24, 1 << 16
 # The time that Ansible needs to show a difference grows with the cube of its size.
 MOST_DIFF = 1 << 15
 MOST_FILES = 10_000
+MOST_DEPTH = 32
 # The longest message of a node, in characters.
 MOST_SHOWN = 4000
 
@@ -290,6 +291,8 @@ def ended(command, status, left):
         answer = json.loads(said)
     except ValueError:
         answer = {}
+    if is_deeper(answer, MOST_DEPTH):
+        raise AnsibleActionFail("the node's answer is nested too deeply; look at the node")
     result = {
         "changed": bool(answer.get("changed")) and not command.startswith(REPORTS),
         "diff": differences(answer.get("diff")),
@@ -302,6 +305,12 @@ def ended(command, status, left):
         return {**result, "failed": True, "msg": reasons[0] + more, "reasons": reasons}
     made = {name.removeprefix("work/"): content.decode(errors="replace") for name, content in left.items() if name.startswith("work/")}
     return {**result, "failed": False, "files": made, "result": answer, "stderr": stderr}
+
+
+def is_deeper(value, most):
+    """Whether a value has more levels. Ansible would fail with it later, in a task that all nodes share."""
+    inside = value.values() if isinstance(value, dict) else value if isinstance(value, list) else []
+    return any(most == 0 or is_deeper(one, most - 1) for one in inside)
 
 
 def differences(diff):
