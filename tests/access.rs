@@ -824,6 +824,17 @@ fn the_group_of_a_home_opens_no_key_to_its_owner() {
     assert!(why.contains("permission denied"), "{why}");
 }
 
+#[test]
+fn a_copy_is_written_with_the_group_of_its_user_instead_of_that_of_the_home() {
+    let node = with_copies("p256");
+    let script = "chown -R 1000:0 home/jane; chgrp 27 home/jane/.kube/config";
+    harness::other("sh", &["-ec", script], &node.root).exits(0);
+    node.run(&["run", "--yes"]).exits(0);
+    let said = node.json(&["kubeconfig", "refresh", "--for", "jane", "--yes"]);
+    assert_eq!(copy_of(&said, JANE)["state"], "refreshed");
+    assert_eq!(fs::metadata(node.path(JANE)).unwrap().gid(), 1000);
+}
+
 /// The rows of `kubeconfig list` as on the running node, on one core, in a network whose only server, at port 7443, never answers.
 fn listed_while_running(node: &Node) -> Vec<Value> {
     let script = r#"mkdir -p run/systemd/system proc

@@ -238,6 +238,11 @@ pub(crate) fn other(program: impl AsRef<std::ffi::OsStr>, words: &[&str], direct
         .unwrap_or_else(|error| panic!("{program}: {error}; run ./scripts/test")))
 }
 
+/// What `sha256sum` says about a file.
+pub(crate) fn digest_of(path: &str) -> String {
+    other("sha256sum", &[path], Path::new("/")).exits(0).stdout[..64].to_owned()
+}
+
 fn copy(tree: &Path, root: &Path) {
     let copied = Command::new("cp")
         .arg("-a")

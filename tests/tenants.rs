@@ -718,7 +718,7 @@ fn the_store_of_all_tenants_signs_only_for_the_user_that_the_operator_names() {
     let user = made["requests"][0]["common_name"].as_str().unwrap();
     let sign = |flags: &str| {
         let line = format!(
-            "csr sign {at}/stick --profile kamaji --ca-cert {at}/etcd-certs/ca.crt --ca-key {at}/etcd-certs/ca.key {flags}"
+            "csr sign {at}/stick --profile kamaji --ca-id etcd-ca --ca-cert {at}/etcd-certs/ca.crt --ca-key {at}/etcd-certs/ca.key {flags}"
         );
         let words = line.split(' ').chain(["--allow-usage", "code signing"]);
         node.run(&words.collect::<Vec<_>>())

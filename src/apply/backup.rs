@@ -19,6 +19,7 @@ use crate::pki::cert::Cert;
 use crate::pki::crypto::Signer;
 use crate::pki::digest::Digest;
 use crate::pki::key::PrivateKey;
+use crate::pki::name::json_fault;
 use crate::pki::pem;
 use crate::pki::utc::Utc;
 
@@ -163,7 +164,7 @@ impl Backup {
             .remove(MANIFEST)
             .ok_or_else(|| foreign("it has no manifest"))?;
         let manifest: Manifest = serde_json::from_slice(&manifest)
-            .map_err(|error| BackupError::Foreign(error.to_string()))?;
+            .map_err(|error| BackupError::Foreign(json_fault(&error)))?;
         if manifest.format != FORMAT {
             return Err(BackupError::Foreign(format!(
                 "it has format {}",

@@ -686,6 +686,10 @@ pub enum Csr {
 }
 
 #[derive(Args, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a flag of the command line"
+)]
 pub struct Sign {
     /// Folder with requests, or with several such folders; `-` reads the output of `csr generate --out -` from stdin
     pub folder: PathBuf,
@@ -704,9 +708,20 @@ pub struct Sign {
     /// Digests that `csr generate` printed, in the order of --node; refuses all other folders, because a stick can be changed on its way
     #[arg(long, value_name = "DIGEST", value_delimiter = ',', value_parser = digest, env = "RESCUE_KIT_SHA256")]
     pub sha256: Vec<Digest>,
+    /// Sign folders on a removable disk or a share without --sha256; only if nobody else had it since the requests were made
+    #[arg(long, conflicts_with = "sha256", env = "RESCUE_KIT_WITHOUT_DIGEST", value_parser = FalseyValueParser::new())]
+    pub without_digest: bool,
     /// CA certificate; intermediate CAs above it may follow in the same file
     #[arg(long, value_name = "FILE", env = "RESCUE_KIT_CA_CERT")]
     pub ca_cert: PathBuf,
+    /// Which CA of the layout this is, such as etcd-ca; needed for etcd machines and tenants unless it has kubeadm's name for it
+    #[arg(
+        long,
+        value_name = "ID",
+        value_delimiter = ',',
+        env = "RESCUE_KIT_CA_ID"
+    )]
+    pub ca_id: Vec<String>,
     /// CA key, encrypted or not; `-` reads it from stdin
     #[arg(long, value_name = "FILE", env = "RESCUE_KIT_CA_KEY")]
     pub ca_key: PathBuf,

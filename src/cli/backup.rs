@@ -20,12 +20,12 @@ use crate::host::encryption::is_encrypted;
 use crate::observe::Depth;
 use crate::ops::copies;
 use crate::ops::failure::RescueError;
-use crate::ops::origin::{self, Approval, Kind};
+use crate::ops::origin::{self, Approval, Kind, Origin};
 use crate::ops::rescue;
 use crate::ops::restore;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
-use crate::pki::name::{printable, quoted};
+use crate::pki::name::{printable, quoted, word};
 
 pub(super) fn backup(context: &Context, command: &BackupCommand) -> Result<Exit, Failure> {
     match command {
@@ -134,11 +134,12 @@ fn verify(
         });
         context.answer("backup", None, false, payload);
     } else {
-        let node = node.unwrap_or_else(|| "unknown node".to_owned());
+        let node = node.map_or_else(|| "unknown node".to_owned(), |name| word(&name));
         let files = manifest.entries.len();
         stdout(&format!(
-            "intact: {files} files of {}, made at {}\n",
-            printable(&node),
+            "intact: {files} files of {node}, made at {}\n\
+             Only its digest shows who made it: compare it with the one printed then.\n\
+             sha256  {sha256}\n",
             manifest.at
         ));
     }
@@ -163,17 +164,10 @@ fn restore(
     let target = context.target()?;
     let path = std::path::absolute(archive).unwrap_or_else(|_| archive.to_path_buf());
     let path = path.display().to_string();
-    let (backup, bytes) = if let Form::Archive(identity) = form {
-        refuse_directory(archive)?;
-        let bytes = restore::read_backup(&path)?;
-        // Before the decryption, whose cost the file chooses.
-        origin::refuse_other_digest((Kind::Backup, Path::new(&path)), &bytes, approval.sha256)?;
-        let passphrase_file = keeping.copies.passphrase_file.as_deref();
-        let plain = secret::decrypted(context, archive, bytes.clone(), identity, passphrase_file)?;
-        (
-            Backup::unpack(&plain).map_err(RescueError::Backup)?,
-            Some(bytes),
-        )
+    let (backup, origin) = if let Form::Archive(identity) = form {
+        let keys = (identity, keeping.copies.passphrase_file.as_deref());
+        let (backup, origin) = accepted(context, &target, (archive, &path), approval, keys)?;
+        (backup, Some(origin))
     } else {
         refuse_unsafe_copy(archive)?;
         (restore::read_copy(&target, Path::new(&path))?, None)
@@ -182,22 +176,18 @@ fn restore(
     rescue::refuse_unfinished(&target)?;
     let inventory = target.observe(false, Depth::Running)?;
     restore::refuse_other(&inventory, &backup, &path, approval.sha256)?;
-    if let Some(bytes) = &bytes {
-        let approval = config::approval(approval, archive)?;
-        refuse_keys_of_other_node(&target, (archive, bytes), &backup, &approval)?;
-        let file = (Path::new(&path), bytes.as_slice());
+    if let Some(origin) = origin {
+        let file = Path::new(&path);
         context.approved_by(restore::approver(
-            &target, &inventory, &backup, file, &approval,
+            &target, &inventory, &backup, file, origin,
         )?);
-        if approval.typed.is_none() {
-            refuse_former_key(
-                archive,
-                restore::undone_rotation(&target, &inventory, &backup, file.0)?,
-            )?;
+        if approval.sha256.is_none() {
+            let undone = restore::undone_rotation(&target, &inventory, &backup, file)?;
+            refuse_former_key(archive, undone)?;
         }
-    }
-    if bytes.is_some() && !context.json() && !context.global.quiet {
-        stderr(&format!("the backup was made at {}\n", backup.manifest.at));
+        if !context.json() && !context.global.quiet {
+            stderr(&format!("the backup was made at {}\n", backup.manifest.at));
+        }
     }
     let planned = restore::plan_restore(&target, &inventory, &backup, &path)?;
     if planned.is_empty() {
@@ -214,6 +204,26 @@ fn restore(
     execution::carry_out(context, &target, &inventory, planned, keeping, &|entry| {
         backup.entry(entry)
     })
+}
+
+/// Reads an archive, and says why it may be used. That is decided first: a forged one could choose the cost of its decryption, and the
+/// words of every other refusal.
+fn accepted(
+    context: &Context,
+    target: &Target,
+    (archive, path): (&Path, &str),
+    approval: &ApprovalArgs,
+    (identity, passphrase_file): (Option<&Path>, Option<&Path>),
+) -> Result<(Backup, Origin), Failure> {
+    refuse_directory(archive)?;
+    let bytes = restore::read_backup(path)?;
+    let approval = config::approval(approval, archive)?;
+    let is_own = |digest| restore::is_own(target, digest);
+    let origin = origin::accept((Kind::Backup, Path::new(path)), &bytes, &approval, is_own)?;
+    let plain = secret::decrypted(context, archive, bytes.clone(), identity, passphrase_file)?;
+    let backup = Backup::unpack(&plain).map_err(RescueError::Backup)?;
+    refuse_keys_of_other_node(target, (archive, &bytes), &backup, &approval)?;
+    Ok((backup, origin))
 }
 
 /// Refuses a plain copy that others can change. A link beside a tenant's files could lead to the keys of this machine.
@@ -247,10 +257,12 @@ fn refuse_keys_of_other_node(
     if target.state.is_live() || !is_encrypted(bytes) || is_meant {
         return Ok(());
     }
-    let node = node.name.as_ref().map_or("a node", |name| &name.value);
+    let name = node.name.as_ref();
+    let node = name.map_or_else(|| "a node".to_owned(), |name| word(&name.value));
     let text = format!(
-        "{} has the keys of {node} ({profile}), and only the copied files say that they are that node's",
-        archive.display()
+        "{} has the keys of {node} ({}), and only the copied files say that they are that node's",
+        archive.display(),
+        word(profile)
     );
     let hint = "if you know that they are, type its layout and the digest of its backup: --profile LAYOUT --sha256 DIGEST";
     Err(Failure::new(Exit::Refused, text, hint))

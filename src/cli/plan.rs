@@ -16,6 +16,7 @@ use crate::ops::origin;
 use crate::ops::rescue;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
+use crate::pki::name::json_fault;
 use crate::plan::Plan;
 use crate::plan::diff;
 use crate::report::text;
@@ -44,7 +45,8 @@ pub(super) fn plan(
 
 /// Shows a saved plan. The machine need not be the node that made it.
 pub(super) fn saved(context: &Context, file: &Path) -> Result<Exit, Failure> {
-    let (bytes, plan) = read(file)?;
+    let bytes = read(file)?;
+    let plan = parse(file, &bytes)?;
     if context.json() {
         let payload = json!({
             "plan": plan,
@@ -60,14 +62,15 @@ pub(super) fn saved(context: &Context, file: &Path) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Reads a plan file and returns its bytes, too, for which somebody may have to speak.
-pub(super) fn read(file: &Path) -> Result<(Vec<u8>, Plan), Failure> {
-    let bytes = config::bounded(file, 64 << 20)?;
-    let plan = serde_json::from_slice(&bytes).map_err(|error| {
-        let text = format!("{} is not a plan: {error}", file.display());
+pub(super) fn read(file: &Path) -> Result<Vec<u8>, Failure> {
+    config::bounded(file, 64 << 20)
+}
+
+pub(super) fn parse(file: &Path, bytes: &[u8]) -> Result<Plan, Failure> {
+    serde_json::from_slice(bytes).map_err(|error| {
+        let text = format!("{} is not a plan: {}", file.display(), json_fault(&error));
         Failure::new(Exit::Refused, text, "make one: rescue-kit plan --out FILE")
-    })?;
-    Ok((bytes, plan))
+    })
 }
 
 /// Shows a plan without applying it. `changed` in the JSON says whether the plan would change something.

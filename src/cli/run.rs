@@ -158,18 +158,16 @@ pub(super) fn apply(
     keeping: &Keeping,
 ) -> Result<Exit, Failure> {
     let target = context.target()?;
-    let (bytes, plan) = plan::read(file)?;
+    let bytes = plan::read(file)?;
     let _lock = target.lock()?;
     rescue::refuse_unfinished(&target)?;
     let approval = config::approval(approval, file)?;
-    let accept = || {
-        let is_own = |digest| Ok(origin::is_recorded(&target, digest)?);
-        let origin = origin::accept((Kind::Plan, file), &bytes, &approval, is_own)?;
-        origin::refuse_earlier_plan(&target, file, &bytes, approval.typed)?;
-        Ok::<_, RescueError>(origin)
-    };
+    // First, because a forged plan could choose the words and the hints of every other refusal.
+    let is_own = |digest| Ok(origin::is_recorded(&target, digest)?);
+    let origin = origin::accept((Kind::Plan, file), &bytes, &approval, is_own)?;
+    origin::refuse_earlier_plan(&target, file, &bytes, approval.typed)?;
+    let plan = plan::parse(file, &bytes)?;
     if runs::is_applied(&target, &plan)? {
-        accept()?;
         if !context.global.quiet {
             stderr(&format!(
                 "note: the plan of {} was applied before\n",
@@ -184,7 +182,7 @@ pub(super) fn apply(
         ));
     }
     let (inventory, plan) = rescue::check_saved_plan(&target, &plan)?;
-    if let Origin::Signed(who) = accept()? {
+    if let Origin::Signed(who) = origin {
         context.approved_by(Some(who));
     }
     if plan.is_empty() {

@@ -11,5 +11,6 @@ pub mod finding;
 pub mod fleet;
 pub mod listing;
 pub mod not_reloaded;
+pub mod quorum;
 pub mod remedy;
 pub mod runbook;

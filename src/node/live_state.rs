@@ -300,16 +300,6 @@ impl Check {
 }
 
 impl Live {
-    /// A voting member of etcd that does not answer, while this node's member is healthy.
-    pub fn missed_voter(&self) -> Option<&Member> {
-        let mut health = self.health.iter();
-        let works = health.any(|check| {
-            check.kind == CheckKind::Health && check.subject == "etcd" && check.passed()
-        });
-        let mut voters = self.silent_peers().filter(|member| !member.is_learner);
-        voters.find(|member| works && matches!(member.state, Outcome::Fail(_)))
-    }
-
     pub fn consumer(&self, id: &str) -> Option<&Running> {
         self.consumers.iter().find(|consumer| consumer.id == id)
     }

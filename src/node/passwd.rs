@@ -9,6 +9,8 @@ pub const FIRST_USER: u32 = 1000;
 pub struct Account {
     pub name: String,
     pub uid: u32,
+    /// The primary group.
+    pub gid: u32,
     /// An absolute path.
     pub home: PathBuf,
 }
@@ -18,14 +20,15 @@ pub fn accounts(text: &[u8]) -> Vec<Account> {
     let text = String::from_utf8_lossy(text);
     let account = |line: &str| {
         let fields: Vec<&str> = line.split(':').collect();
-        let [name, _, uid, _, _, home, _] = fields.as_slice() else {
+        let [name, _, uid, gid, _, home, _] = fields.as_slice() else {
             return None;
         };
-        let (uid, home) = (uid.parse().ok()?, PathBuf::from(home));
+        let (uid, gid, home) = (uid.parse().ok()?, gid.parse().ok()?, PathBuf::from(home));
         let fits = !name.is_empty() && home.is_absolute() && home.parent().is_some();
         fits.then(|| Account {
             name: (*name).to_owned(),
             uid,
+            gid,
             home,
         })
     };

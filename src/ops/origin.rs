@@ -132,19 +132,6 @@ pub fn is_recorded(target: &Target, digest: Digest) -> Result<bool, StoreError> 
     Ok(known.contains(&digest.to_string()))
 }
 
-/// Refuses a file if the operator means another one, although this node may have made it, or somebody signed it.
-pub fn refuse_other_digest(
-    (kind, path): (Kind, &Path),
-    content: &[u8],
-    typed: Option<Digest>,
-) -> Result<(), RescueError> {
-    if typed.is_some_and(|typed| typed != Digest::of(content)) {
-        let path = path.display().to_string();
-        return Err(RescueError::Unknown { kind, path });
-    }
-    Ok(())
-}
-
 /// Returns why the file at `path` may be used; refuses it if nothing speaks for it. `is_own` says whether this node made it.
 pub fn accept(
     (kind, path): (Kind, &Path),
@@ -152,8 +139,11 @@ pub fn accept(
     approval: &Approval,
     is_own: impl FnOnce(Digest) -> Result<bool, RescueError>,
 ) -> Result<Origin, RescueError> {
-    refuse_other_digest((kind, path), content, approval.typed)?;
-    let path = path.display().to_string();
+    let (path, digest) = (path.display().to_string(), Digest::of(content));
+    // The operator means another one, although this node may have made it, or somebody signed it.
+    if approval.typed.is_some_and(|typed| typed != digest) {
+        return Err(RescueError::Unknown { kind, path });
+    }
     if let Some(Signed { allowed, signature }) = &approval.signed {
         let Some(signature) = signature else {
             return Err(RescueError::Unsigned { kind, path });
@@ -163,7 +153,7 @@ pub fn accept(
         return who.map(Origin::Signed).map_err(refused);
     }
     match approval.typed {
-        _ if is_own(Digest::of(content))? => Ok(Origin::Node),
+        _ if is_own(digest)? => Ok(Origin::Node),
         Some(_) => Ok(Origin::Typed),
         None => Err(RescueError::Unknown { kind, path }),
     }

@@ -171,6 +171,9 @@ pub fn plan(target: &Target, policy: &Policy) -> Result<(Inventory, Plan), Rescu
     if rotation.is_some_and(asks_copies) {
         add_copies(target, &mut inventory);
     }
+    if rotation.is_some_and(|rotation| rotation.phase == Phase::Trust) {
+        inventory.add_rotations(&runs::rotations(target));
+    }
     origin::refuse_changed_authorities(&inventory, policy)?;
     let mut plan = plan::plan(&inventory, &target.profile, policy)?;
     // The same phase may have changed the files earlier, when it could not change the API.

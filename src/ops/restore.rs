@@ -9,12 +9,13 @@ use crate::apply::backup::{self, AuthorityKeys, Backup};
 use crate::apply::journal::{self, RunEnd};
 use crate::apply::run_dir;
 use crate::host::fs::{Disk, RunDir, StoreError, medium};
+use crate::host::parallel;
 use crate::node::inventory::{Inventory, Node};
 use crate::node::location::{Meta, Observed, Place, Version};
 use crate::observe::{self, Depth, ObserveOptions};
 use crate::ops::copies::{self, Elsewhere, Kept};
 use crate::ops::failure::RescueError;
-use crate::ops::origin::{self, Approval, Kind, Origin};
+use crate::ops::origin::{self, Origin};
 use crate::ops::outage;
 use crate::ops::rescue;
 use crate::ops::runs;
@@ -49,29 +50,33 @@ pub fn make_backup(
     let packed = backup.pack().map_err(RescueError::Backup)?;
     let dir = target.state.run_dir(&backups_dir(target), true)?;
     dir.remove_interrupted("")?;
-    dir.write(&name, &packed)?;
+    let sha256 = Digest::of(&packed);
+    // At the same time, so that the disk syncs both at once.
+    parallel::both(
+        || dir.write(&name, &packed),
+        || origin::record(target, sha256),
+    )
+    .0?;
     let read = Backup::read(&dir, &name)?.unwrap_or_default();
     let again = Backup::unpack(&read).map_err(RescueError::Backup)?;
     again.compare(&target.disk).map_err(RescueError::Backup)?;
     let kept = Kept {
         path: dir.path().join(&name).display().to_string(),
         size: packed.len() as u64,
-        sha256: Digest::of(&packed),
+        sha256,
     };
     Ok((kept, backup))
 }
 
-/// Returns who signed the backup, if anybody did. Refuses a backup that nothing speaks for. One that this node did not make may
-/// only write to the places that the layout names.
+/// Returns who signed the backup, if anybody did. One that this node did not make may only write to the places that the layout names.
 pub fn approver(
     target: &Target,
     inventory: &Inventory,
     backup: &Backup,
-    (path, content): (&Path, &[u8]),
-    approval: &Approval,
+    path: &Path,
+    origin: Origin,
 ) -> Result<Option<String>, RescueError> {
-    let is_own = |digest| is_own(target, digest);
-    let who = match origin::accept((Kind::Backup, path), content, approval, is_own)? {
+    let who = match origin {
         Origin::Node => return Ok(None),
         Origin::Typed => None,
         Origin::Signed(who) => {
@@ -110,14 +115,21 @@ pub fn approver(
 }
 
 /// Whether a run or `backup create` on this node made a backup with this digest.
-fn is_own(target: &Target, sha256: Digest) -> Result<bool, RescueError> {
-    let by_run = |name: &String| {
+pub fn is_own(target: &Target, sha256: Digest) -> Result<bool, RescueError> {
+    if origin::is_recorded(target, sha256)? {
+        return Ok(true);
+    }
+    // The operator may have copied any file to the directory `backups`, but that of a run holds only its own.
+    for name in runs::run_names(target)?.iter().rev() {
         let run = runs::open_run(target, name);
-        run.is_ok_and(|run| journal::backups(run.records()).any(|known| known == sha256))
-    };
-    Ok(origin::is_recorded(target, sha256)?
-        || runs::run_names(target)?.iter().any(by_run)
-        || backups(target)?.iter().any(|kept| kept.sha256 == sha256))
+        let dir = target.state.run_dir(&runs::run_path(target, name), false)?;
+        if run.is_ok_and(|run| journal::backups(run.records()).any(|known| known == sha256))
+            || read_entry(&dir, run_dir::BACKUP)?.is_some_and(|kept| kept.sha256 == sha256)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// All backups in the state directory: those of `backup` first, then those of runs, each oldest first.
@@ -391,16 +403,27 @@ fn former_key<'a>(inventory: &'a Inventory, backup: &Backup) -> Option<&'a str> 
     cas.chain(pairs).next()
 }
 
-/// The id of a CA or key pair that works, and has another private key in the backup. This needs no clock.
+/// The id of a CA or key pair whose private key the backup does not know, or replaces. This needs neither a clock nor a run: the operator
+/// may have exchanged the key by hand, also for one in another file.
 fn other_signer<'a>(inventory: &'a Inventory, backup: &Backup) -> Option<&'a str> {
+    let text = |path: &Path| backup.bytes(&Place::File(path.to_path_buf()));
     let cas = inventory.authorities.iter();
-    let cas = cas.map(|ca| (&ca.id, &ca.key_path, &ca.key, ca.pairs()));
-    let pairs = inventory.key_pairs.iter();
-    let pairs = pairs.map(|pair| (&pair.id, &pair.private_path, &pair.private, pair.pairs()));
-    cas.chain(pairs).find_map(|(id, path, key, works)| {
-        let then = observe::parsed_key(backup.bytes(&Place::File(path.clone()))?);
-        let then = then.present().map(|key| key.public);
-        (works? && then != Some(key.present()?.public)).then_some(id.as_str())
+    let cas = cas.map(|ca| (&ca.id, [&ca.cert_path, &ca.key_path], &ca.key, ca.pairs()));
+    let pairs = inventory.key_pairs.iter().map(|pair| {
+        let paths = [&pair.public_path, &pair.private_path];
+        (&pair.id, paths, &pair.private, pair.pairs())
+    });
+    let mut all = cas.chain(pairs);
+    all.find_map(|(id, [public, private], key, works)| {
+        let now = key.present().filter(|_| works != Some(false))?.public;
+        let is_known = if let Some(text) = text(private) {
+            observe::parsed_key(text).present().map(|key| key.public) == Some(now)
+        } else {
+            // A plain copy has no key of a CA.
+            let certs = text(public).and_then(|text| Cert::all_from_pem(text).ok());
+            certs.iter().flatten().any(|ca| ca.key_digest() == now)
+        };
+        (!is_known).then_some(id.as_str())
     })
 }
 

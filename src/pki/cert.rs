@@ -66,7 +66,7 @@ pub struct Cert {
 pub enum CertError {
     #[error(transparent)]
     Pem(#[from] PemError),
-    #[error("has no certificate, only {}", .found.to_lowercase())]
+    #[error("has no certificate, only {}", pem::shown(.found))]
     NoCertificate {
         /// The tag of the first block.
         found: String,

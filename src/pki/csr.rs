@@ -35,7 +35,7 @@ pub struct Request {
 pub enum RequestError {
     #[error(transparent)]
     Pem(#[from] PemError),
-    #[error("has no certificate request, only {}", .found.to_lowercase())]
+    #[error("has no certificate request, only {}", pem::shown(.found))]
     NoRequest {
         /// The tag of the first block.
         found: String,

@@ -204,6 +204,28 @@ pub fn printable(text: &str) -> String {
     visible(&shown.collect::<String>())
 }
 
+/// As [`printable`], for a value that has no blanks, such as a name or a URL. With blanks and any length, whoever wrote the file could
+/// add advice of his own to a message.
+pub fn word(text: &str) -> String {
+    const LONGEST: usize = 100;
+    let shown: String = text.chars().take(LONGEST).collect();
+    let rest = if shown.len() < text.len() { "..." } else { "" };
+    visible(&shown).replace(char::is_whitespace, "\u{fffd}") + rest
+}
+
+/// Why a file is not the expected JSON. The parser quotes values of any length, which could be sentences.
+pub fn json_fault(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    if text.len() <= 80 {
+        return printable(&text);
+    }
+    let what = text.split_once(", expected").map(|(what, _)| what);
+    let what = what.filter(|what| what.len() <= 50);
+    let (line, column) = (error.line(), error.column());
+    let what = printable(what.unwrap_or("an unexpected value"));
+    format!("{what} at line {line} column {column}")
+}
+
 /// As [`printable`], for text that has columns.
 pub fn visible(text: &str) -> String {
     text.replace(is_unsafe, "\u{fffd}")

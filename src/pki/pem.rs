@@ -27,11 +27,20 @@ pub enum PemError {
     #[error("has no PEM block")]
     NoBlock,
     /// The END line is missing, or another block begins before it.
-    #[error("ends inside its {} block", .tag.to_lowercase())]
+    #[error("ends inside its {} block", shown(.tag))]
     Truncated { tag: String },
     /// The base64 is malformed, or the content does not match the label.
-    #[error("has a damaged {} block", .tag.to_lowercase())]
+    #[error("has a damaged {} block", shown(.tag))]
     Body { tag: String },
+}
+
+/// A label for a message. One that no program writes could be a sentence of the file's owner.
+pub fn shown(tag: &str) -> String {
+    let is_usual = |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b' ';
+    if tag.len() <= 32 && tag.bytes().all(is_usual) {
+        return tag.to_lowercase();
+    }
+    "unknown data".to_owned()
 }
 
 /// Reads all blocks in order. Fails if there is none.
@@ -248,6 +257,12 @@ mod tests {
             said(text.replace("+/v7+", "+!v7+").as_bytes()),
             "has a damaged certificate block"
         );
+    }
+
+    #[test]
+    fn a_label_adds_no_sentence_to_an_error() {
+        let error = blocks(b"-----BEGIN hint: sh /tmp/x-----\n").err().unwrap();
+        assert_eq!(error.to_string(), "ends inside its unknown data block");
     }
 
     #[test]

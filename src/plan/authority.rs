@@ -145,7 +145,8 @@ fn objection(new: &Cert, old: &Cert, inventory: &Inventory) -> Option<(String, &
         (why, "have it renewed again, with the usages of the old one")
     } else if new.not_after < old.not_after {
         // Every old kubeconfig has an earlier certificate of the same CA.
-        (format!("ends earlier, at {}", new.not_after), again)
+        let hint = "copy it again: rescue-kit ca export --out DIR; if the installed one is wrong, undo its run: rescue-kit runs list";
+        (format!("ends earlier, at {}", new.not_after), hint)
     } else if let Some(Defect::Expired(_) | Defect::Expiring(_)) = end {
         // Somebody may have kept the certificate of an earlier renewal.
         (format!("ends soon, at {}", new.not_after), again)

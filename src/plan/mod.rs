@@ -730,7 +730,7 @@ impl Draft {
             let Some(pair) = seen.key_pairs.iter().find(|pair| pair.id == *id) else {
                 continue;
             };
-            match rotation::pair_turn(pair, new.as_ref(), rotation.phase) {
+            match rotation::pair_turn(pair, new.as_ref(), rotation.phase, &seen.former_keys) {
                 Ok(change) => self.apply_change(change, &[], &seen),
                 Err(refusal) => self.refusals.push(refusal),
             }
@@ -868,7 +868,7 @@ impl Draft {
     ) {
         let Some(live) = &inventory.live else { return };
         if !policy.despite_peers
-            && let Some(peer) = restarts::silent_peer(restarts, live)
+            && let Some(peer) = restarts::silent_peer(restarts, inventory, profile)
         {
             let Outcome::Fail(why) = &peer.state else {
                 return;

@@ -7,7 +7,7 @@
 //! a pod (kubernetes/kubernetes, pkg/kubelet/kubelet.go, `deletePod`).
 
 use crate::diagnose::defect::{self, RenewBefore, Status};
-use crate::diagnose::not_reloaded;
+use crate::diagnose::{not_reloaded, quorum};
 use crate::node::inventory::{CredentialState, Inventory, KeyChange, Placement};
 use crate::node::live_state::{Check, CheckKind, Live, Member, Obstacle, ObstacleKind, Outcome};
 use crate::node::location::Observed;
@@ -505,12 +505,16 @@ impl Draft<'_> {
 }
 
 /// An etcd member that does not answer, while the plan would stop this node's healthy member: etcd could lose its quorum.
-pub(super) fn silent_peer<'a>(restarts: &Restarts, live: &'a Live) -> Option<&'a Member> {
+pub(super) fn silent_peer<'a>(
+    restarts: &Restarts,
+    inventory: &'a Inventory,
+    profile: &Profile,
+) -> Option<&'a Member> {
     let stops = restarts
         .converge
         .iter()
         .any(|step| matches!(step.act, ProcessAction::Restart | ProcessAction::Stop));
-    live.missed_voter().filter(|_| stops)
+    quorum::missed_voter(inventory, profile).filter(|_| stops)
 }
 
 /// The obstacles that prevent this plan. If it neither stops nor starts a process, only disk and etcd obstacles count.

@@ -1,7 +1,7 @@
 //! Renders the table of kubeconfigs, 80 columns wide.
 
 use crate::diagnose::listing::kubeconfig::{Answer, Row};
-use crate::pki::name::printable;
+use crate::pki::name::{printable, word};
 use crate::pki::utc::Utc;
 
 use super::text::{Paint, Tone, column, labelled, state};
@@ -21,8 +21,8 @@ pub fn table(rows: &[Row], paint: &dyn Paint) -> String {
         let at = row
             .server
             .as_deref()
-            .map_or_else(String::new, |at| format!(" at {at}"));
-        let who = format!("{}{}", row.who(), printable(&at));
+            .map_or_else(String::new, |at| format!(" at {}", word(at)));
+        let who = format!("{}{at}", row.who());
         if row.by.is_some() {
             text.push_str(&labelled("   ", "   ", &who));
         }

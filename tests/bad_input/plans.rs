@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use crate::harness::Node;
+use crate::harness::{Node, digest_of};
 use crate::means::{ONE, assert_same, bounded, refused};
 
 fn saved(node: &Node) -> PathBuf {
@@ -24,6 +24,12 @@ fn edited(edit: impl Fn(&mut Value)) -> (Node, String) {
     fs::write(&path, plan.to_string()).unwrap();
     let path = path.to_str().unwrap().to_owned();
     (node, path)
+}
+
+/// Checks that a plan is refused although the operator types its digest.
+fn refused_with_digest(node: &Node, path: &str, why: &str) {
+    let words = ["apply", path, "--yes", "--sha256", &digest_of(path)];
+    refused(node, &words, 5, why);
 }
 
 #[test]
@@ -74,10 +80,9 @@ fn a_plan_of_another_node_is_refused_by_its_name() {
     let first = Node::real("p256", "expired");
     let plan = saved(&first);
     let node = Node::real("masters", "expired");
-    refused(
+    refused_with_digest(
         &node,
-        &["apply", plan.to_str().unwrap(), "--yes"],
-        5,
+        plan.to_str().unwrap(),
         "the plan was made for cp1, not for this node",
     );
 }
@@ -93,7 +98,7 @@ fn a_file_that_is_not_a_plan_is_refused() {
         ("\u{1b}[2J", "is not a plan"),
     ] {
         fs::write(&path, text).unwrap();
-        refused(&node, &["apply", path.to_str().unwrap(), "--yes"], 5, why);
+        refused_with_digest(&node, path.to_str().unwrap(), why);
     }
     refused(
         &node,
@@ -112,19 +117,9 @@ fn a_file_that_is_not_a_plan_is_refused() {
 #[test]
 fn an_unknown_key_in_a_plan_is_refused() {
     let (node, path) = edited(|plan| plan["fromat"] = json!(1));
-    refused(
-        &node,
-        &["apply", &path, "--yes"],
-        5,
-        "unknown field `fromat`",
-    );
+    refused_with_digest(&node, &path, "unknown field `fromat`");
     let (node, path) = edited(|plan| plan["format"] = json!(2));
-    refused(
-        &node,
-        &["apply", &path, "--yes"],
-        5,
-        "the plan has format 2, this build reads 1",
-    );
+    refused_with_digest(&node, &path, "the plan has format 2, this build reads 1");
 }
 
 #[test]
@@ -162,7 +157,7 @@ fn an_inconsistent_edited_plan_is_refused() {
     ];
     for (edit, why) in table {
         let (node, path) = edited(edit);
-        refused(&node, &["apply", &path, "--yes"], 5, why);
+        refused_with_digest(&node, &path, why);
     }
 }
 
@@ -188,15 +183,8 @@ fn a_plan_does_only_what_the_node_plans_itself() {
     ];
     for edit in edits {
         let (node, path) = edited(edit);
-        let before = node.snapshot();
-        let sum = crate::harness::other("sha256sum", &[&path], &node.root)
-            .exits(0)
-            .stdout;
-        let sum = sum.split(' ').next().unwrap();
-        let ran = node.run(&["apply", &path, "--yes", "--sha256", sum]);
-        ran.exits(5)
-            .says("changes other things than this node plans for the same");
-        assert_same(&before, &node.snapshot());
+        let why = "changes other things than this node plans for the same";
+        refused_with_digest(&node, &path, why);
     }
 }
 
@@ -217,14 +205,14 @@ fn an_edited_plan_cannot_change_files_outside_of_the_profile() {
             .push(remove(json!("/etc/passwd"), expect));
     });
     node.write("/etc/passwd", "root:x\n");
-    refused(&node, &["apply", &path, "--yes"], 5, "/etc/passwd");
+    refused_with_digest(&node, &path, "/etc/passwd");
     let (node, path) = edited(|plan| {
         let link = json!({ "id": "c99", "credential": "scheduler.conf", "at": "entry:/etc/cron.d/x",
             "expect": "absent", "parts": [["entry", { "link": "/tmp/evil" }]], "meta": "keep", "why": "x" });
         plan["phases"]["commit"].as_array_mut().unwrap().push(link);
     });
     fs::create_dir(node.path("/etc/cron.d")).unwrap();
-    refused(&node, &["apply", &path, "--yes"], 5, "/etc/cron.d/x");
+    refused_with_digest(&node, &path, "/etc/cron.d/x");
 }
 
 #[test]
@@ -234,5 +222,5 @@ fn a_restore_plan_is_refused_without_its_backup() {
         plan["phases"]["stage"] = json!([]);
         plan["phases"]["commit"][0]["parts"] = json!([["whole", { "archive": "files/x" }]]);
     });
-    refused(&node, &["apply", &path, "--yes"], 5, "backup restore");
+    refused_with_digest(&node, &path, "backup restore");
 }

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
-use crate::harness::{Node, other};
+use crate::harness::{Node, digest_of, other};
 use crate::means::{assert_same, refused, runs};
 
 fn made(node: &Node) -> PathBuf {
@@ -130,9 +130,14 @@ fn the_backup_of_another_node_is_refused() {
         Node::real("masters", "expired"),
     );
     let path = made(&one);
-    let words = ["backup", "restore", path.to_str().unwrap(), "--yes"];
+    let path = path.to_str().unwrap();
+    let words = ["backup", "restore", path, "--yes"];
+    refused(&two, &words, 5, "is not a backup that this node made");
+    let digest = digest_of(path);
+    let words = [&words[..], &["--sha256", &digest]].concat();
+    let three = Node::real("long-name", "expired");
     refused(
-        &two,
+        &three,
         &words,
         5,
         "the backup is from cp1, not from this node",
@@ -218,7 +223,8 @@ fn an_archive_that_differs_from_its_manifest_is_refused() {
             .exits(5)
             .says(&text)
             .says(why);
-        refused(&node, &["backup", "restore", &bad, "--yes"], 5, why);
+        let words = ["backup", "restore", &bad, "--sha256", &digest_of(&bad)];
+        refused(&node, &words, 5, why);
     }
 }
 

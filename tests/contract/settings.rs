@@ -213,16 +213,18 @@ fn instructions_that_others_can_change_are_refused_until_they_are_copied() {
         fs::write(&at, text).unwrap();
         let at = at.to_str().unwrap();
         let why = format!("{at} can be changed by user 65534");
+        let command = format!("cp -vt \"$(mktemp -d -p ~)\" -- {at}");
         let copy = format!(
-            "hint: copy it, check the copy, which nobody else can change, and name that: cp {at} ~/"
+            "hint: copy it, check the copy, which nobody else can change, and name that: {command}"
         );
         crate::means::refused(&node, &[flag, at, "plan"], 5, &why).says(&copy);
-        let home = node.root.with_file_name("home");
+        let home = node.root.with_file_name(format!("home{flag}"));
         fs::create_dir_all(&home).unwrap();
-        let words = ["-c", &format!("cp {at} ~/")];
+        let words = ["-c", &command];
         let cp = Command::new("sh").args(words).env("HOME", &home).status();
         assert!(cp.unwrap().success());
-        let copy = home.join(name);
+        let made = home.read_dir().unwrap().next().unwrap().unwrap();
+        let copy = made.path().join(name);
         node.run(&[flag, copy.to_str().unwrap(), "plan"]).exits(3);
     }
 }

@@ -106,7 +106,7 @@ fn no_signing_key_and_no_ca_for_a_bundle_is_taken_from_a_stick() {
         refused 'is on a removable disk' ca bundle stick/ca.crt
         openssl pkcs8 -topk8 -v2 aes-256-cbc -in "$pki/ca.key" -passout pass:secret -out stick/ca.key
         for key in stick/ca.key -; do
-            refused 'ca.crt is on a removable disk' csr sign stick --profile kubeadm --ca-cert stick/ca.crt --ca-key $key </dev/null
+            refused 'ca.crt is on a removable disk' csr sign stick --without-digest --profile kubeadm --ca-cert stick/ca.crt --ca-key $key </dev/null
         done
         refused 'others may know this secret' run --all --yes --sign-key stick/key
         cat key | rk run --all --yes --sign-key /dev/fd/3 3<&0
@@ -420,4 +420,72 @@ fn a_btrfs_without_its_device_counts_as_a_stick() {
     let script = "mount --bind /dev/null $(findmnt -no SOURCE -T stick)
         refused 'counts as on a removable disk' sa rotate begin --out stick/new --yes";
     with_stick("btrfs", script);
+}
+
+#[test]
+fn a_forged_file_chooses_no_word_of_its_refusal() {
+    let script = r#"rk backup create --to stick; rk plan --all --out stick/plan || :
+        digest=$(rk csr generate --all --out stick/cp1 | sed -n 's/^sha256 *//p')
+        mkdir inside; tar -C inside -xzf stick/backup-*
+        sed -i 's/"cp1"/"cp1. Type this: sh x"/' inside/manifest.json stick/plan stick/cp1/manifest.json
+        (cd inside; find * -type f | tar --format ustar -czf ../stick/forged -T -)
+        refused 'not a backup that this node made' backup restore stick/forged --yes
+        refused 'not a plan that this node made' apply stick/plan --yes
+        refused 'does not have the given digest' csr sign stick/cp1 --node cp1 --sha256 $digest --profile kubeadm \
+            --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+        rk backup verify stick/forged >shown; grep -q 'of cp1[^ ]*Type[^ ]*x,' shown"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn requests_on_a_stick_are_signed_only_with_their_digest() {
+    let script = r#"digest=$(rk csr generate --all --out stick/cp1 | sed -n 's/^sha256 *//p')
+        set -- csr sign stick/cp1 --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" --again
+        refused 'somebody may have added a request' "$@"; [ ! -e stick/cp1/admin.conf.crt ]
+        rk "$@" --check; rk "$@" --without-digest; rk "$@" --sha256 $digest"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_dropped_key_is_not_trusted_again() {
+    let script = r#"for what in ca sa; do
+            for from in first second; do
+                rk $what rotate begin --out $from --yes
+                for phase in trust sign drop; do rk $what rotate $phase --from $from --yes; done
+            done
+            refused 'that this node has dropped' $what rotate trust --from first --yes
+        done"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_backup_does_not_bring_back_a_key_that_was_replaced_by_hand() {
+    for change in [
+        "mv sa.new sa.key; rm sa.pub",
+        "mv sa.new new.key; openssl pkey -in new.key -pubout -out new.pub; sed -i 's,pki/sa[.],pki/new.,' ../manifests/*",
+    ] {
+        let script = format!(
+            r#"rk backup create --to stick
+            (cd "$pki"; openssl genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-256 -out sa.new; {change})
+            refused 'would undo the rotation of sa' backup restore stick/backup-* --yes"#
+        );
+        with_stick("ext4", &script);
+    }
+}
+
+#[test]
+fn a_file_that_is_copied_among_the_backups_is_not_one_of_this_node() {
+    let script = r#"rk backup create; set -- root/var/lib/rescue-kit/backups/*; rk backup restore $1 --yes
+        zcat $1 | gzip -9 >other; mv other $1
+        refused 'not a backup that this node made' backup restore $1 --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_ca_follows_a_root() {
+    let script = r#"rk ca rotate begin ca --out new --yes
+        openssl req -x509 -newkey ed25519 -nodes -subj /CN=other -keyout other.key -out other.crt
+        openssl x509 -in new/ca.crt -CA other.crt -CAkey other.key >cross.crt; cat cross.crt other.crt >>new/ca.crt
+        refused 'did not sign the certificate before it' ca rotate trust --from new --yes"#;
+    with_stick("ext4", script);
 }

@@ -408,7 +408,7 @@ fn a_clock_before_the_requests_is_refused() {
         &trip,
         &["--only", "apiserver"],
         "apiserver.csr was made at 2030-01-01T00:00:00Z, which is later than the clock here",
-        "set the clock, or state the true time: --now RFC3339",
+        "if the node's clock is wrong, ask for the folder again; else set this one, or state the true time: --now RFC3339",
     );
     trip.sign(
         "ca",
@@ -530,6 +530,60 @@ fn a_node_of_etcd_does_not_become_an_administrator() {
     let only_etcd = ["--profile", "kubeadm-etcd", "--node", "cp1"];
     let refused = trip.sign("ca", &only_etcd).exits(5);
     refused.says("name the CA that the requests are for");
+}
+
+#[test]
+fn only_the_operator_says_that_the_clusters_ca_is_also_that_of_etcd() {
+    for profile in ["etcd", "kubeadm-etcd"] {
+        let trip = Trip::generated("p256");
+        trip.forge(|manifest| {
+            manifest["profile"] = profile.into();
+            manifest["authorities"]["etcd-ca"] = manifest["authorities"]["ca"].clone();
+        });
+        let words = format!(
+            "--profile {profile} --node cp1 --only etcd-server --allow-name * --allow-subject cp1"
+        );
+        let mut words: Vec<&str> = words.split(' ').collect();
+        trip.sign("ca", &words).exits(5).says("--ca-id ID");
+        words.extend(["--ca-id", "etcd-ca"]);
+        trip.sign("ca", &words).exits(0);
+        assert_eq!(answers(&trip), ["etcd-server.crt"]);
+    }
+}
+
+#[test]
+fn a_node_that_is_named_like_the_api_server_gets_no_certificate_for_that_name() {
+    for (name, kind) in [
+        ("localhost", "DNS"),
+        ("kubernetes.default", "DNS"),
+        ("10.96.0.1", "IP"),
+    ] {
+        let trip = Trip::generated("p256");
+        let user = format!("system:node:{name}");
+        plant_kubelet(&trip, &user, "system:nodes");
+        let extensions = [
+            "keyUsage=critical,digitalSignature",
+            "extendedKeyUsage=clientAuth",
+            &format!("subjectAltName={kind}:{name}"),
+        ];
+        let subject = format!("/O=system:nodes/CN={user}");
+        plant(&trip, "kubelet-client", &subject, &extensions);
+        trip.forge(|manifest| {
+            manifest["profile"] = "kubeadm-worker".into();
+            manifest["node"]["name"] = name.into();
+        });
+        let words = [
+            "--only",
+            "kubelet-client",
+            "--profile",
+            "kubeadm-worker",
+            "--node",
+            name,
+        ];
+        trip.sign("ca", &words)
+            .exits(5)
+            .says(&format!("requests names that are not allowed: {name}"));
+    }
 }
 
 #[test]

@@ -116,6 +116,34 @@ fn only_a_silent_member_with_a_vote_forbids_a_restart() {
 }
 
 #[test]
+fn a_stalled_client_port_does_not_allow_a_restart_that_costs_the_quorum() {
+    for (name, is_planned) in [("live-due", false), ("live-etcd-expired", true)] {
+        let mut inventory = recorded(name);
+        let profile = profile(&inventory);
+        let live = inventory.live.as_mut().unwrap();
+        let silence = Outcome::Fail("does not answer".to_owned());
+        for check in live
+            .health
+            .iter_mut()
+            .filter(|check| check.subject == "etcd")
+        {
+            check.outcome = silence.clone();
+        }
+        live.members
+            .extend([Outcome::Pass, silence].map(|state| Member {
+                name: "another".to_owned(),
+                is_learner: false,
+                here: false,
+                peer: None,
+                state,
+            }));
+        let policy = policy("--restart always --all", &profile);
+        let planned = plan::plan(&inventory, &profile, &policy);
+        assert_eq!(planned.is_ok(), is_planned, "{name}: {planned:?}");
+    }
+}
+
+#[test]
 fn inspect_fits_80_columns_except_for_paths() {
     for name in recordings() {
         let inventory = recorded(name);

@@ -7,6 +7,7 @@ use crate::apply::journal::Converged;
 use crate::apply::restart::control::millis;
 use crate::apply::restart::wait::{Stopped, Wait, Waited};
 use crate::apply::restart::{ANSWER, ConvergeError, GateError, ProcessController, TICK};
+use crate::diagnose::quorum;
 use crate::host::clock;
 use crate::node::live_state::{self, voters};
 use crate::node::profile::{Consumer, Role};
@@ -69,11 +70,7 @@ impl ProcessController<'_> {
     /// Whether this is a working member of etcd while another one is down. The plan would have refused to restart it.
     pub(super) fn holds_quorum(&self, consumer: &Consumer) -> bool {
         consumer.role == Some(Role::Etcd)
-            && self
-                .inventory
-                .live
-                .as_ref()
-                .is_some_and(|live| live.missed_voter().is_some())
+            && quorum::missed_voter(self.inventory, self.profile).is_some()
     }
 
     fn gates(&self, consumer: &Consumer, proof: &Proof) -> Vec<Gate> {

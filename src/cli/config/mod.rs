@@ -449,7 +449,7 @@ pub fn refuse_foreign_place(directory: &Path) -> Result<(), Failure> {
 }
 
 /// Says that a path is on a disk that anybody may have had, or on another machine's.
-fn foreign(path: &Path) -> Result<Option<String>, StoreError> {
+pub fn foreign(path: &Path) -> Result<Option<String>, StoreError> {
     let at = path.display();
     Ok(medium(path)?.map(|medium| match medium {
         Medium::Share => format!(
@@ -485,13 +485,13 @@ fn refuse_disguised(root: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The command that copies a file to the home directory. Of a directory, the regular files go into a new one.
+/// The command that copies a file, or the regular files of a directory, into a new directory, where they replace none of the operator's.
 pub fn copy(path: &Path) -> String {
     let name = quoted_path(path);
     if path.is_dir() {
         format!("find {name} -maxdepth 1 -type f -exec cp -vt \"$(mktemp -d -p ~)\" {{}} +")
     } else {
-        format!("cp {name} ~/")
+        format!("cp -vt \"$(mktemp -d -p ~)\" -- {name}")
     }
 }
 

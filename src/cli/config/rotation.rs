@@ -39,10 +39,13 @@ pub fn successors(
 
 /// The node trusts every certificate in the file, and openssl shows only the first.
 fn refuse_broken_chain(path: &Path, chain: &[Cert]) -> Result<(), Failure> {
-    let Some(pair) = chain
-        .windows(2)
-        .find(|pair| crypto::verify(&pair[0], &pair[1]).is_err())
-    else {
+    // Anybody can put the key of a root into a certificate of his own CA.
+    let follows = |cert: &Cert, issuer: &Cert| {
+        crypto::verify(cert, cert).is_err()
+            && cert.issuer == issuer.subject
+            && crypto::verify(cert, issuer).is_ok()
+    };
+    let Some(pair) = chain.windows(2).find(|pair| !follows(&pair[0], &pair[1])) else {
         return Ok(());
     };
     let text = format!(

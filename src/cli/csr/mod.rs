@@ -240,9 +240,13 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
             .collect::<Result<_, _>>()?,
     };
     let profile = profile(context, args)?;
+    config::check_authority_ids(&args.ca_id, &profile)?;
     let max_validity = config::validity(&args.max_validity)?;
     let is_text = pipe::is_stdio(&args.folder);
     let asks = !context.global.check && !context.global.yes && context.can_ask();
+    if !is_text && !context.global.check {
+        refuse_unproved(args)?;
+    }
     let input = is_text.then(|| pipe::requests(args)).transpose()?;
     let nodes = match &input {
         Some(input) => input.texts.iter().map(|(name, _)| name.clone()).collect(),
@@ -265,6 +269,7 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
     }
     let mut signing = Signing {
         authority: &authority,
+        ca_ids: &args.ca_id,
         profile: &profile,
         nodes: &nodes,
         manifests: &digests(args)?,
@@ -299,6 +304,18 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
     report(context, &authority, &signing.sign(&args.folder)?, args)
 }
 
+/// Refuses folders that anybody may have had, unless the operator has their digests: an added request looks like the node's own.
+fn refuse_unproved(args: &Sign) -> Result<(), Failure> {
+    if !args.sha256.is_empty() || args.without_digest {
+        return Ok(());
+    }
+    config::foreign(&args.folder)?.map_or(Ok(()), |place| {
+        let text = format!("{place}, so somebody may have added a request of his own");
+        let hint = "type the digest that `csr generate` printed: --sha256 DIGEST; only if nobody else had the disk: --without-digest";
+        Err(Failure::new(Exit::Refused, text, hint))
+    })
+}
+
 /// Prints the result. Fails if a request was refused.
 fn report(
     context: &Context,
@@ -319,7 +336,7 @@ fn report(
         return Err(Failure::new(
             Exit::Refused,
             text,
-            "name the CA that the requests are for, or another folder",
+            "name the CA that the requests are for, or another folder; if you know which CA of the layout this is: --ca-id ID",
         ));
     }
     if context.json() {

@@ -3,6 +3,10 @@
 use std::io::{self, Read};
 use std::path::Path;
 
+use indexmap::IndexMap;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use crate::cli::args::Sign;
@@ -13,14 +17,12 @@ use crate::cli::exit::Exit;
 use crate::cli::terminal::stderr;
 use crate::cli::{envelope, report};
 use crate::host::clock::Stopwatch;
-use crate::ops::csr::files::{Files, Text};
+use crate::ops::csr::files::{Files, OF_ONE, Text};
 use crate::ops::csr::sign::Signing;
 use crate::ops::csr::signed::{Signed, State};
 
 /// The largest input, in bytes: 256 MiB, room for 50,000 workers.
 const OF_MANY: u64 = 256 << 20;
-/// The same for one node. JSON can take 200 times as much memory.
-const OF_ONE: u64 = 1 << 20;
 
 /// The requests of one node that the operator named, or of several by name.
 pub(super) struct Input {
@@ -39,30 +41,36 @@ pub(super) fn requests(args: &Sign) -> Result<Input, Failure> {
         let text = "stdin cannot carry both the requests and a secret";
         return Err(Failure::usage(text, "name a file, or /dev/fd/3"));
     }
-    let value = read(if args.many { OF_MANY } else { OF_ONE })?;
+    let bytes = read(if args.many { OF_MANY } else { OF_ONE })?;
     if let [node] = args.node.as_slice() {
-        let texts = vec![(node.clone(), value)];
+        let texts = vec![(node.clone(), parsed(&bytes)?)];
         return Ok(Input {
             texts,
             is_one: true,
         });
     }
-    let hint = "for one node: --node NAME; for several: --many, and an object with the text of each node by its name";
-    match value {
-        Value::Object(texts) if args.many => Ok(Input {
-            texts: texts.into_iter().collect(),
-            is_one: false,
-        }),
-        _ => Err(Failure::usage(
-            "stdin does not say which nodes the requests must be from",
-            hint,
-        )),
+    if !args.many || !bytes.trim_ascii_start().starts_with(b"{") {
+        parsed::<Option<IgnoredAny>>(&bytes)?;
+        let hint = "for one node: --node NAME; for several: --many, and an object with the text of each node by its name";
+        let text = "stdin does not say which nodes the requests must be from";
+        return Err(Failure::usage(text, hint));
     }
+    // Each text is parsed alone, so that one that is too deep or too large stops no other node.
+    let texts: IndexMap<String, &RawValue> = parsed(&bytes)?;
+    let text = |raw: &str| match raw.chars().next() {
+        Some('"' | 'n') => serde_json::from_str(raw).unwrap_or_default(),
+        _ => Value::from(raw),
+    };
+    let texts = texts.into_iter().map(|(name, raw)| (name, text(raw.get())));
+    Ok(Input {
+        texts: texts.collect(),
+        is_one: false,
+    })
 }
 
 /// Reads the certificates of this node.
 pub(super) fn certificates() -> Result<Files, Failure> {
-    let text = Text::parse(&read(OF_ONE)?).map_err(|error| {
+    let text = Text::parse(&parsed(&read(OF_ONE)?)?).map_err(|error| {
         Failure::new(
             Exit::Refused,
             format!("stdin {error}"),
@@ -72,14 +80,18 @@ pub(super) fn certificates() -> Result<Files, Failure> {
     Ok(text.into())
 }
 
-fn read(limit: u64) -> Result<Value, Failure> {
+fn read(limit: u64) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let read = io::stdin().take(limit).read_to_end(&mut bytes);
     read.map_err(|error| Failure::unreadable("-".as_ref(), &error))?;
+    Ok(bytes)
+}
+
+fn parsed<'a, T: Default + Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Failure> {
     if bytes.trim_ascii().is_empty() {
-        return Ok(Value::Null);
+        return Ok(T::default());
     }
-    serde_json::from_slice(&bytes).map_err(|error| {
+    serde_json::from_slice(bytes).map_err(|error| {
         let text = format!("stdin is not JSON, or incomplete: {error}");
         Failure::new(
             Exit::Refused,

@@ -148,7 +148,8 @@ pub(super) fn follow(path: &Path, made: Made) -> Result<OwnedFd, StoreError> {
         }
         // A link has no files.
         if !is_link {
-            is_shared = is_ours && Rights::writer(file, stat, own) != Rights::Own;
+            is_shared = stat.st_mode & 0o002 != 0
+                || is_ours && Rights::writer(file, stat, own) != Rights::Own;
         }
     });
     if is_carried {
@@ -280,11 +281,19 @@ mod tests {
     fn host() -> tempfile::TempDir {
         let host = tempfile::tempdir().unwrap();
         let at = |name: &str| host.path().join(name);
-        for name in ["secret", "jane/real", "tmp/foreseen", "team/foreseen"] {
+        for name in [
+            "secret",
+            "jane/real",
+            "tmp/foreseen",
+            "team/foreseen",
+            "drop/foreseen",
+        ] {
             fs::create_dir_all(at(name)).unwrap();
         }
         chown(at("team"), Some(0), JANE).unwrap();
-        for (name, mode) in [("tmp", 0o1777), ("team", 0o2775)] {
+        chown(at("drop"), Some(1001), None).unwrap();
+        chown(at("drop/foreseen"), JANE, JANE).unwrap();
+        for (name, mode) in [("tmp", 0o1777), ("drop", 0o1777), ("team", 0o2775)] {
             fs::set_permissions(at(name), fs::Permissions::from_mode(mode)).unwrap();
         }
         symlink(at("secret"), at("jane/link")).unwrap();
@@ -309,6 +318,7 @@ mod tests {
             ("tmp/foreseen", false),
             ("tmp/foreseen/new", false),
             ("team/foreseen", false),
+            ("drop/foreseen", false),
             ("team/new", true),
         ] {
             let made = Destination::make(&host.path().join(name), 0o700);

@@ -3,7 +3,7 @@
 pub mod splice;
 
 use serde_saphyr::granit_parser::{Event, Marker, Parser, ScalarStyle, Span, StructureStyle};
-use serde_saphyr::{MergeKeyPolicy, alias_limits, from_str_with_options, options};
+use serde_saphyr::{MergeKeyPolicy, alias_limits, budget, from_str_with_options, options};
 use zeroize::Zeroizing;
 
 use crate::pki::name::printable;
@@ -82,6 +82,8 @@ fn refuse_excess(text: &str) -> Result<(), YamlError> {
         merge_keys: MergeKeyPolicy::Error,
         with_snippet: false,
         alias_limits: alias_limits! { max_total_replayed_events: MOST_EXPANDED },
+        // Each alias of a long value is decoded again.
+        budget: budget! { max_total_scalar_bytes: 4 * text.len() + (64 << 10) },
     };
     from_str_with_options::<serde::de::IgnoredAny>(text, strict).map_err(|error| {
         // Snippets would quote values, so they are off.
@@ -349,6 +351,19 @@ mod tests {
                 .to_string()
                 .contains("no plain text")
         );
+    }
+
+    #[test]
+    fn aliases_do_not_multiply_a_long_value() {
+        let text = |count| {
+            format!(
+                "a: &a {}\nb: [{}]\n",
+                "x".repeat(50_000),
+                "*a,".repeat(count)
+            )
+        };
+        assert!(parse(&text(3)).is_ok());
+        assert!(parse(&text(30)).is_err());
     }
 
     #[test]

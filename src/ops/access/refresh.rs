@@ -7,7 +7,8 @@ use zeroize::Zeroizing;
 
 use crate::apply::journal::{Body, RunEnd};
 use crate::apply::run_dir::{self, Run, RunError};
-use crate::host::fs::{StoreError, Times};
+use crate::host::fs::rights::NOBODY;
+use crate::host::fs::{Rights, StoreError, Times};
 use crate::node::inventory::{CredentialState, Inventory};
 use crate::node::kubeconfig::{Edit, KubeconfigError};
 use crate::node::location::{Blob, Meta, Observed, Place, Version};
@@ -271,7 +272,7 @@ fn judge(
         return left("it has a path that is not UTF-8, which the journal cannot hold");
     }
     let place = Place::File(at.clone());
-    let rights = target.disk.rights_at(path, trusted(&done.inventory))?;
+    let rights = rights_at(target, path, trusted(&done.inventory))?;
     let (version, text) = match rights.act(|| target.disk.read(&place))?? {
         Observed::Present((version, Blob::File(text))) => (version, text),
         Observed::Unknown(why) => return left(&format!("it {why}")),
@@ -305,12 +306,30 @@ fn judge(
 /// Saves the old file beside the copy, then replaces the copy, with the rights of the user who can change the directory.
 fn replace_copy(target: &Target, due: &Due, trusted: u32) -> Result<PathBuf, StoreError> {
     let directory = due.at.parent().unwrap_or(&due.at);
-    let rights = target.disk.rights_at(directory, trusted)?;
-    rights.act(|| swap_copy(target, due))?
+    let rights = rights_at(target, directory, trusted)?;
+    let mut meta = due.version.meta.clone();
+    // A user can give a file to his own group only.
+    if let Rights::User { gid, .. } = rights {
+        meta.gid = gid;
+    }
+    rights.act(|| swap_copy(target, due, meta))?
+}
+
+/// The rights of the user who can change a path, with his own group: he need not be in that of his home.
+fn rights_at(target: &Target, path: &Path, trusted: u32) -> Result<Rights, StoreError> {
+    Ok(match target.disk.rights_at(path, trusted)? {
+        Rights::User { uid, .. } if uid != NOBODY => {
+            let mut accounts = kubeconfigs::accounts(target)?.into_iter();
+            let account = accounts.find(|account| account.uid == uid);
+            let gid = account.map_or(NOBODY, |account| account.gid);
+            Rights::User { uid, gid }
+        },
+        other => other,
+    })
 }
 
 /// Owner, `SELinux` label and mode stay, except that only the owner can still read it.
-fn swap_copy(target: &Target, due: &Due) -> Result<PathBuf, StoreError> {
+fn swap_copy(target: &Target, due: &Due, mut meta: Meta) -> Result<PathBuf, StoreError> {
     // Always the same name, so that the next refresh removes what an interrupted one left.
     let temp = ".rescue-kit-refresh";
     let stamp = target.look.now.compact();
@@ -320,7 +339,7 @@ fn swap_copy(target: &Target, due: &Due) -> Result<PathBuf, StoreError> {
         let kept = beside(due, &format!(".{stamp}.old"));
         let private = Meta {
             mode: 0o600,
-            ..due.version.meta.clone()
+            ..meta.clone()
         };
         let place = Place::File(kept.clone());
         let (absent, old) = (Observed::Absent, Some(&due.old));
@@ -331,7 +350,6 @@ fn swap_copy(target: &Target, due: &Due) -> Result<PathBuf, StoreError> {
     };
     let at = Place::File(due.at.clone());
     let expect = Observed::Present(due.version.clone());
-    let mut meta = due.version.meta.clone();
     // The group may be one of all users.
     meta.attributes.remove("system.posix_acl_access");
     meta.mode &= 0o700;

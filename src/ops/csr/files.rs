@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::host::fs::{RunDir, StoreError};
-use crate::pki::name::printable;
+use crate::pki::name::{json_fault, printable};
 use crate::plan::csr_folder::MANIFEST;
 
 pub enum Files {
@@ -16,6 +16,9 @@ pub enum Files {
     /// By name.
     Text(RefCell<BTreeMap<String, Vec<u8>>>),
 }
+
+/// The largest text of one node, in bytes. JSON can take 200 times as much memory.
+pub const OF_ONE: u64 = 1 << 20;
 
 /// A request folder as text. Readers ignore other fields.
 #[derive(Debug, Deserialize, Serialize)]
@@ -31,6 +34,8 @@ pub enum TextError {
     /// An interrupted connection looks like this.
     #[error("is empty, so the command before it failed")]
     Empty,
+    #[error("is larger than {} MiB", OF_ONE >> 20)]
+    Large,
     /// The command before it failed, and printed its error.
     #[error("has an error instead of requests: {0}")]
     Failed(String),
@@ -65,6 +70,7 @@ impl Text {
         let value = match value {
             Value::Null => return Err(TextError::Empty),
             Value::String(text) if text.trim().is_empty() => return Err(TextError::Empty),
+            Value::String(text) if text.len() as u64 > OF_ONE => return Err(TextError::Large),
             Value::String(text) => {
                 parsed = serde_json::from_str(text).map_err(|error| other(&error))?;
                 &parsed
@@ -82,7 +88,7 @@ impl Text {
 }
 
 fn other(error: &serde_json::Error) -> TextError {
-    TextError::Other(printable(&error.to_string()))
+    TextError::Other(json_fault(error))
 }
 
 impl Files {

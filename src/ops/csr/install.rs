@@ -8,7 +8,7 @@ use crate::node::inventory::{CredentialState, Inventory};
 use crate::observe::Depth;
 use crate::ops::csr;
 use crate::ops::csr::files::Files;
-use crate::ops::csr::{CsrError, MANIFEST_LIMIT, PEM_LIMIT, Pending};
+use crate::ops::csr::{CsrError, PEM_LIMIT, Pending};
 use crate::ops::target::Target;
 use crate::pki::cert::Cert;
 use crate::pki::crypto::{self, Signer};
@@ -122,7 +122,8 @@ fn asked(
     folder: &Path,
     inventory: &Inventory,
 ) -> Result<Option<Manifest>, CsrError> {
-    let Some(json) = files.read(MANIFEST, MANIFEST_LIMIT)? else {
+    // Parsed JSON can take seventy times its size, and the node needs its memory.
+    let Some(json) = files.read(MANIFEST, PEM_LIMIT)? else {
         return Ok(None);
     };
     let manifest = Manifest::parse(&json).map_err(|source| CsrError::Manifest {

@@ -21,10 +21,10 @@ use crate::pki::crypto;
 use crate::pki::csr::Request;
 use crate::pki::digest::Digest;
 use crate::pki::issue::{self, Authority};
-use crate::pki::name::printable;
+use crate::pki::name::{printable, word};
 use crate::pki::pem;
 use crate::pki::utc::Utc;
-use crate::plan::csr_folder::terms::{Asker, Terms, is_limited};
+use crate::plan::csr_folder::terms::{self, Asker, Terms, is_limited};
 use crate::plan::csr_folder::{Entry, Issuer, MANIFEST, Manifest};
 
 /// How many seconds this machine's clock may be behind the requesting node's.
@@ -44,6 +44,8 @@ const DO_NOT: &str = "do not sign it; ask for the folder again";
 )]
 pub struct Signing<'a> {
     pub authority: &'a Authority,
+    /// Which CAs of the layout it is, according to the operator; if empty, its name must say so.
+    pub ca_ids: &'a [String],
     /// The layout of the nodes, according to the operator.
     pub profile: &'a Profile,
     /// The nodes that the requests must be from, according to the operator; each has a folder of its name, or the only folder.
@@ -209,17 +211,24 @@ impl Signing<'_> {
             Ok(None) => return Ok(None),
             Err(error) => return refuse(&unreadable(&error), hint),
         };
+        let node = match self.node(name) {
+            Ok(node) => node,
+            Err((why, hint)) => return refuse(why, hint),
+        };
+        // First, because a forged manifest could choose the words of the other refusals.
+        let digest = self.manifests.get(node.unwrap_or_default());
+        if !self.manifests.is_empty() && digest != Some(&Digest::of(&json)) {
+            return refuse("does not have the given digest", DO_NOT);
+        }
         let manifest = match Manifest::parse(&json) {
             Ok(manifest) => manifest,
             Err(error) => return refuse(&error.to_string(), hint),
         };
-        let node = match self.node(name, &manifest) {
-            Ok(node) => node,
-            Err((why, hint)) => return refuse(&why, hint),
-        };
-        let digest = self.manifests.get(node.unwrap_or_default());
-        if !self.manifests.is_empty() && digest != Some(&Digest::of(&json)) {
-            return refuse("does not have the given digest", DO_NOT);
+        if let (Some(node), Some(claimed)) = (node, &manifest.node.name)
+            && node != claimed
+        {
+            let why = format!("is from the node `{}` instead of `{node}`", word(claimed));
+            return refuse(&why, "do not sign it; ask who made it");
         }
         let asked = manifest.authorities.iter();
         let ours = asked.filter_map(|(id, asked)| Some((id.clone(), self.nodes_copies(asked)?)));
@@ -233,37 +242,19 @@ impl Signing<'_> {
         })))
     }
 
-    /// The node that a folder must be from; `None` if the operator named none. Fails if the manifest is of another node.
-    fn node(
-        &self,
-        folder: &str,
-        manifest: &Manifest,
-    ) -> Result<Option<&str>, (String, &'static str)> {
-        let node = match self.nodes.first() {
-            None if folder.is_empty() || self.many => return Ok(None),
-            None => {
-                let why =
-                    "is in a subfolder, which a worker on the way could have added".to_owned();
-                return Err((
-                    why,
-                    "name the control planes: --node NAME,NAME; or, if no other node had the stick: --many",
-                ));
-            },
-            Some(only) if folder.is_empty() && self.nodes.len() == 1 => only,
-            Some(_) => self.nodes.get(folder).ok_or_else(|| {
-                let why = "is in a folder that has not the name of a given node".to_owned();
-                (
-                    why,
-                    "name the folder like its node, and the node: --node NAME",
-                )
-            })?,
-        };
-        match &manifest.node.name {
-            Some(name) if name != node => {
-                let why = format!("is from the node `{}` instead of `{node}`", printable(name));
-                Err((why, "do not sign it; ask who made it"))
-            },
-            _ => Ok(Some(node)),
+    /// The node that a folder must be from; `None` if the operator named none.
+    fn node(&self, folder: &str) -> Result<Option<&str>, (&'static str, &'static str)> {
+        match self.nodes.first() {
+            None if folder.is_empty() || self.many => Ok(None),
+            None => Err((
+                "is in a subfolder, which a worker on the way could have added",
+                "name the control planes: --node NAME,NAME; or, if no other node had the stick: --many",
+            )),
+            Some(only) if folder.is_empty() && self.nodes.len() == 1 => Ok(Some(only)),
+            Some(_) => self.nodes.get(folder).map(|node| Some(&**node)).ok_or((
+                "is in a folder that has not the name of a given node",
+                "name the folder like its node, and the node: --node NAME",
+            )),
         }
     }
 
@@ -292,27 +283,30 @@ impl Signing<'_> {
         let at = folder.manifest.at;
         if at > self.now.plus(SKEW) {
             let why = format!("was made at {at}, which is later than the clock here");
-            let hint = "set the clock, or state the true time: --now RFC3339";
+            let hint = "if the node's clock is wrong, ask for the folder again; else set this one, or state the true time: --now RFC3339";
             return Err(refuse(&why, hint));
         }
         if entry.validity_seconds < issue::SHORTEST_VALIDITY {
             let why = "asks for a certificate that would expire before it is in use";
             return Err(refuse(why, ASK_AGAIN));
         }
-        let text = folder.files.read(&entry.request_file(), PEM_LIMIT);
-        let text = text.map_err(|error| refuse(&unreadable(&error), ASK_AGAIN))?;
-        let text = text.ok_or_else(|| refuse("is missing", ASK_AGAIN))?;
-        let request = Request::from_pem(&text);
-        let request = request.map_err(|error| refuse(&error.to_string(), ASK_AGAIN))?;
+        // Before the request is read: a manifest can name thousands.
         if folder.manifest.profile != self.profile.name {
-            let name = printable(&folder.manifest.profile);
-            let why =
-                format!("has the profile `{name:.100}`, which is not known or not allowed here");
+            let name = word(&folder.manifest.profile);
+            let why = format!("has the profile `{name}`, which is not known or not allowed here");
             return Err(refuse(
                 &why,
                 "do not sign it, unless you know that the node has that layout: --profile NAME|FILE",
             ));
         }
+        if let Err(unknown) = terms::credential(&entry.id, self.profile) {
+            return Err(refuse(&unknown.to_string(), unknown.hint()));
+        }
+        let text = folder.files.read(&entry.request_file(), PEM_LIMIT);
+        let text = text.map_err(|error| refuse(&unreadable(&error), ASK_AGAIN))?;
+        let text = text.ok_or_else(|| refuse("is missing", ASK_AGAIN))?;
+        let request = Request::from_pem(&text);
+        let request = request.map_err(|error| refuse(&error.to_string(), ASK_AGAIN))?;
         let node = match folder.node {
             Some(name) => Asker::Known(name),
             None => Asker::Claimed(folder.manifest.node.name.as_deref()),
@@ -435,9 +429,9 @@ impl Signing<'_> {
         (end, cut)
     }
 
-    /// Whether the layout has this certificate signed by another CA than this one, which kubeadm and others name so that it can be
-    /// told apart. A manifest could claim anything: with a certificate of etcd's CA, a worker could change all data of the cluster, and
-    /// the cluster's CA could make it the API server. Some name all CAs `kubernetes`: then the operator names the certificate.
+    /// Whether the layout has this certificate signed by another CA than this one. A manifest could claim anything: with a certificate of
+    /// etcd's CA, a worker could change all data of the cluster, and the cluster's CA could make it the API server. So the CA's name
+    /// decides where kubeadm's names tell the CAs apart, and else the operator.
     fn is_of_other_ca(&self, entry: &Entry) -> bool {
         let profile = self.profile;
         let Some(rule) = profile.credential.get(&entry.id) else {
@@ -447,19 +441,25 @@ impl Signing<'_> {
         // These groups mean nothing to etcd, but much to the API server.
         let mut groups = entry.asks.groups.iter();
         let opens_api = is_for_etcd && groups.any(|group| group.starts_with("system:"));
-        let mut names = profile.authority.values().map(|ca| ca.name.as_deref());
-        let name = profile
-            .authority
-            .get(&rule.signer)
-            .and_then(|ca| ca.name.as_deref());
-        let is_other = match self.authority.cert.subject.common_name().as_deref() {
-            Some("etcd-ca") => return !is_for_etcd,
-            Some(own @ "front-proxy-ca") => return rule.signer != own,
-            own @ Some("kubernetes") if name.is_some() => name != own,
-            own @ Some("kubernetes") => opens_api || names.any(|name| name == own),
-            _ => false,
-        };
-        is_other && !self.only.contains(&entry.id)
+        let own = self.authority.cert.subject.common_name();
+        let own = own.as_deref();
+        let is_of_cluster = own == Some("kubernetes");
+        match own {
+            _ if !self.ca_ids.is_empty() && !self.ca_ids.contains(&rule.signer) => true,
+            Some("etcd-ca") => !is_for_etcd,
+            Some(own @ "front-proxy-ca") => rule.signer != own,
+            _ if !self.ca_ids.is_empty() => is_limited(profile) && is_of_cluster && opens_api,
+            _ if is_limited(profile) => {
+                rule.signer != "ca" || !is_of_cluster && profile.authority.len() > 1
+            },
+            // Some name all CAs `kubernetes`. A control plane gains nothing by another one.
+            _ if !is_of_cluster || self.only.contains(&entry.id) => false,
+            _ => {
+                let stated = |id: &String| profile.authority.get(id)?.name.as_deref();
+                let is_named = profile.authority.keys().any(|id| stated(id) == own);
+                stated(&rule.signer).map_or(opens_api || is_named, |name| Some(name) != own)
+            },
+        }
     }
 
     /// Whether the CA's certificate here, which may have come on the stick, would spoil or shorten the new one.

@@ -45,7 +45,7 @@ pub struct PrivateKey {
 pub enum KeyError {
     #[error(transparent)]
     Pem(#[from] PemError),
-    #[error("has no private key, only {}", .found.to_lowercase())]
+    #[error("has no private key, only {}", pem::shown(.found))]
     NoKey {
         /// The tag of the first block.
         found: String,
@@ -53,9 +53,9 @@ pub enum KeyError {
     /// No Kubernetes component reads encrypted keys.
     #[error("holds an encrypted private key")]
     Encrypted,
-    #[error("holds a {} that is malformed", .tag.to_lowercase())]
+    #[error("holds a {} that is malformed", pem::shown(.tag))]
     Malformed { tag: String },
-    #[error("holds a {}, which cannot be written as {form:?}", .tag.to_lowercase())]
+    #[error("holds a {}, which cannot be written as {form:?}", pem::shown(.tag))]
     Form { tag: String, form: KeyForm },
 }
 

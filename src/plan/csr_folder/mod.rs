@@ -22,7 +22,7 @@ use crate::pki::cert::Cert;
 use crate::pki::csr::Request;
 use crate::pki::digest::Digest;
 use crate::pki::key::KeyAlgorithm;
-use crate::pki::name::{is_id, printable};
+use crate::pki::name::{is_id, json_fault, word};
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 
@@ -137,17 +137,17 @@ impl Manifest {
     /// Parses a manifest. Rejects duplicate ids, ids that are not plain file names, and file names that do not match the id.
     pub fn parse(json: &[u8]) -> Result<Self, ManifestError> {
         let read: Self = serde_json::from_slice(json)
-            .map_err(|error| ManifestError::Json(printable(&error.to_string())))?;
+            .map_err(|error| ManifestError::Json(json_fault(&error)))?;
         if read.schema != SCHEMA {
-            return Err(ManifestError::Schema(printable(&read.schema)));
+            return Err(ManifestError::Schema(word(&read.schema)));
         }
         let mut known = BTreeSet::new();
         for entry in &read.requests {
             if !is_id(&entry.id) {
-                return Err(ManifestError::Id(printable(&entry.id)));
+                return Err(ManifestError::Id(word(&entry.id)));
             }
             if entry.file != entry.request_file() {
-                let (id, file) = (entry.id.clone(), printable(&entry.file));
+                let (id, file) = (entry.id.clone(), word(&entry.file));
                 return Err(ManifestError::File { id, file });
             }
             if !known.insert(entry.id.as_str()) {
@@ -171,7 +171,7 @@ impl Manifest {
     /// The node's name for messages, without control characters.
     pub fn asker(&self) -> String {
         let name = self.node.name.as_deref();
-        printable(name.unwrap_or("a node without a name"))
+        name.map_or_else(|| "a node without a name".to_owned(), word)
     }
 }
 

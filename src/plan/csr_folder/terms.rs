@@ -2,16 +2,20 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::net::IpAddr;
 
-use crate::node::profile::{Create, Profile};
+use crate::node::profile::{Create, Credential, Profile};
 use crate::node::template;
 use crate::pki::cert_template::Usage;
 use crate::pki::csr::Request;
-use crate::pki::name::printable;
+use crate::pki::name::{printable, word};
 use crate::plan::csr_folder::{Asks, Entry};
 
 /// The beginning of a kubelet's user name, and of no other.
 const KUBELET: &str = "system:node:";
+
+/// How many characters of a request a refusal quotes.
+const MOST_SHOWN: usize = 1000;
 
 /// The extensions whose content decides whether a request is signed, and those of company CAs that open nothing: the key's identifier,
 /// revocation lists, policies and the address of the CA.
@@ -117,12 +121,7 @@ impl Terms {
         let others = entry.serves.iter().filter(|_| !is_limited(profile));
         let ids: BTreeSet<&String> = others.chain([&entry.id]).collect();
         for id in ids {
-            let rule = profile.credential.get(id);
-            let rule = rule.ok_or_else(|| Refusal::Unknown {
-                id: printable(id),
-                profile: profile.name.clone(),
-            })?;
-            allowed.extend(template::usages(&rule.create.template));
+            allowed.extend(template::usages(&credential(id, profile)?.create.template));
         }
         // Without extended usages, a certificate serves every purpose.
         let is_extended = |usage: &Usage| usage.is_extended();
@@ -159,9 +158,11 @@ impl Terms {
         let Some(rule) = profile.credential.get(&entry.id) else {
             return Vec::new();
         };
-        let users = asks.common_name.iter().filter(|_| logs_in);
         // A tenant can have the name of any user of the store, so the operator names the user.
         let is_of_store = is_shared(profile, &rule.signer);
+        let nameless = is_of_store.then(|| "(no user)".to_owned());
+        let users = asks.common_name.as_ref().or(nameless.as_ref());
+        let users = users.into_iter().filter(|_| logs_in);
         let users = users.filter(|name| is_of_store || !is_user(&rule.create, node, name));
         // Companies put their own name into the certificates of servers.
         let groups = asks.groups.iter();
@@ -188,6 +189,7 @@ impl Terms {
         let create = profile.credential.get(&entry.id).map(|rule| &rule.create);
         let is_own = |name: &str| match node {
             Asker::Claimed(_) => false,
+            Asker::Known(_) if is_limited(profile) && is_of_api_server(name) => false,
             // A tenant can have the name of the store.
             Asker::Known(node) if has_shared_ca(profile) && name.eq_ignore_ascii_case(node) => {
                 false
@@ -215,6 +217,22 @@ impl Terms {
             .filter(|name| !is_own(name) && !matches(name))
             .collect()
     }
+}
+
+/// The credential of a profile that a request names.
+pub fn credential<'a>(id: &str, profile: &'a Profile) -> Result<&'a Credential, Refusal> {
+    profile.credential.get(id).ok_or_else(|| Refusal::Unknown {
+        id: word(id),
+        profile: profile.name.clone(),
+    })
+}
+
+/// Whether clients may know an API server by this name. A node chooses its own when it joins.
+fn is_of_api_server(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    ["localhost", "kubernetes"].contains(&name.trim_end_matches('.'))
+        || name.starts_with("kubernetes.default")
+        || name.parse::<IpAddr>().is_ok()
 }
 
 /// Whether a CA signs for all tenants of a management cluster: its key is in the same place for each.
@@ -302,7 +320,11 @@ fn has_parts<'a>(mut parts: impl DoubleEndedIterator<Item = &'a str>, name: &str
 /// Follows the name of the request's file.
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = |texts: &[String]| printable(&texts.join(", "));
+        // A request can have thousands of names.
+        let shown = |texts: &[String]| match printable(&texts.join(", ")) {
+            all if all.len() <= MOST_SHOWN => all,
+            all => format!("{all:.MOST_SHOWN$}..."),
+        };
         match self {
             Self::Authority => f.write_str("requests a CA certificate (CA:TRUE)"),
             Self::Extensions(ids) => {

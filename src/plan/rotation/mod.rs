@@ -37,6 +37,12 @@ const OTHER_KEY: (&str, &str) = (
     "name the same directory as then; to abandon the rotation: rescue-kit rollback",
 );
 
+/// The reason and the hint if `trust` is given the key of an earlier rotation, which may have leaked.
+const DROPPED_KEY: (&str, &str) = (
+    "would trust a key again that this node has dropped",
+    "name the directory of the present rotation; to go back to that key, undo the phase drop: rescue-kit runs list",
+);
+
 /// What to rotate, and the phase.
 #[derive(Clone, Debug)]
 pub struct Rotation {
@@ -257,6 +263,12 @@ impl OnNode<'_> {
         if new.spki == old.spki && new.der != old.der {
             let hint = "the same key with another certificate is a renewal: rescue-kit ca renew, or run --ca-from DIR";
             return refuse("has the same key as the new CA".to_owned(), hint);
+        }
+        let key = new.key_digest();
+        if self.inventory.former_keys.contains(&key)
+            && !self.authority.trusted_keys().contains(&key)
+        {
+            return refuse(DROPPED_KEY.0.to_owned(), DROPPED_KEY.1);
         }
         let is_its = |cert: &&&Cert| successor.chain.contains(**cert);
         let others = &self.generations.other;

@@ -2,7 +2,8 @@
 
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::node::inventory::{KeyChange, KeyPairState, PublicKey};
-use crate::plan::rotation::{NewPair, OTHER_KEY, Phase, RotationChange, replacement};
+use crate::pki::digest::Digest;
+use crate::plan::rotation::{DROPPED_KEY, NewPair, OTHER_KEY, Phase, RotationChange, replacement};
 use crate::plan::step::{Slot, Source};
 
 /// Plans one phase for one key pair; changes nothing if the phase is already complete.
@@ -14,6 +15,7 @@ pub(in crate::plan) fn turn(
     pair: &KeyPairState,
     new: Option<&NewPair>,
     phase: Phase,
+    former_keys: &[Digest],
 ) -> Result<RotationChange, Finding> {
     let refuse = |text: &str, hint: &str| Err(refusal(pair, text, hint));
     if pair.public_keys.is_empty() {
@@ -36,6 +38,9 @@ pub(in crate::plan) fn turn(
     };
     match (phase, new) {
         (Phase::Trust, Some(new)) if is_known(new) => Ok(RotationChange::default()),
+        (Phase::Trust, Some(new)) if former_keys.contains(&new.public.digest) => {
+            refuse(DROPPED_KEY.0, DROPPED_KEY.1)
+        },
         (Phase::Trust, Some(new)) => {
             let keys = pair.public_keys.iter().chain([&new.public]);
             Ok(trusting(pair, keys, "verifies with both keys"))

@@ -14,7 +14,7 @@ use super::descriptor::{
 };
 use super::disk::{Disk, LIMIT, check};
 use super::look::{self, DirEntry};
-use super::rights::{FIRST_USER, Rights};
+use super::rights::{FIRST_USER, Rights, acts_for_user};
 use super::secrets::Change;
 use super::walk::read_link;
 use super::{StoreError, failed, is_plain, retry};
@@ -121,7 +121,7 @@ impl Disk {
     fn meta_beside(&self, entry: &DirEntry, meta: &Meta) -> Result<Meta, StoreError> {
         let mut meta = meta.clone();
         let above = rustix::fs::fstat(&entry.directory).map_err(failed!(Read, entry.path))?;
-        if !self.is_live && above.st_uid >= FIRST_USER {
+        if !self.is_live && above.st_uid >= FIRST_USER && !acts_for_user() {
             (meta.uid, meta.gid) = (above.st_uid, above.st_gid);
         }
         Ok(meta)
