@@ -19,6 +19,17 @@
       run_once: true
       tags: always
 
+    # Ansible merges both lines, so a worker that joined under the name of a control plane would get the CA keys at its own address.
+    - name: Refuse hosts that are in both groups
+      ansible.builtin.assert:
+        that: groups.control_planes | default([]) | intersect(groups.workers | default([])) | length == 0
+        fail_msg: >-
+          {{ groups.control_planes | default([]) | intersect(groups.workers | default([])) | join(', ') }} is in control_planes and in
+          workers: name a control plane only there, and give a worker another name
+        quiet: true
+      run_once: true
+      tags: always
+
     # A node chooses its name when it joins. As `localhost` it would get the tasks of the controller; as `workers` it would hide that group.
     - name: Refuse names that mean something else to Ansible
       ansible.builtin.assert:

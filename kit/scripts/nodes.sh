@@ -18,13 +18,15 @@ operator=$1 ticket=$2 program=${RESCUE_KIT_PATH:-/usr/local/sbin/rescue-kit}
 shift 2
 
 work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
+finished=''
+trap 'rm -rf "$work"; [ "$finished" ] || echo "nodes: FAILED; not all nodes are rescued and verified" >&2' EXIT
 
 # A node could ask for the password of another one, and read the keyboard: by stdin, or by a question of its sshd.
 exec </dev/null
 
-# Keeps printable ASCII only. Other bytes could change the terminal, also if they come in two parts.
-plain() { LC_ALL=C sed 's/[^[:print:][:blank:]]/?/g'; }
+# plain HOST: keeps printable ASCII only. Other bytes could change the terminal, also if they come in two parts. Each line begins with
+# the host, which could otherwise speak for the others.
+plain() { LC_ALL=C sed "s/[^[:print:][:blank:]]/?/g; s/^/$1: /"; }
 
 # on HOST WORD...: runs the words as one command on the host.
 on() {
@@ -32,7 +34,7 @@ on() {
 	shift
 	for word; do line="$line '$(printf %s "$word" | sed "s/'/'\\\\''/g")'"; done
 	{
-		{ ssh -o ServerAliveInterval=10 -o PreferredAuthentications=publickey "root@$host" "$line" 2>&1 >&3 3>&- && echo 0 >"$ended" || echo $? >"$ended"; } | plain >&2
+		{ ssh -o ServerAliveInterval=10 -o PreferredAuthentications=publickey "root@$host" "$line" 2>&1 >&3 3>&- && echo 0 >"$ended" || echo $? >"$ended"; } | plain "$host" >&2
 	} 3>&1
 	return "$(cat "$ended")"
 }
@@ -40,7 +42,7 @@ on() {
 # shown HOST WORD...: the same, for a command whose output is for the operator.
 shown() {
 	shown=$(mktemp "$work/XXXXXX")
-	{ on "$@" && echo 0 >"$shown" || echo $? >"$shown"; } | plain
+	{ on "$@" && echo 0 >"$shown" || echo $? >"$shown"; } | plain "$1"
 	return "$(cat "$shown")"
 }
 
@@ -104,3 +106,4 @@ for host; do
 	echo "== $host: verify" >&2
 	shown "$host" "$program" verify
 done
+finished=yes

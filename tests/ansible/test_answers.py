@@ -71,6 +71,7 @@ class AnswersOfNodes(unittest.TestCase):
         left = {"stdout": b'{"manifest":' + b"[" * 200 + b"]" * 200 + b"}", "stderr": b""}
         with self.assertRaisesRegex(AnsibleActionFail, "nested too deeply"):
             rescue_kit.ended("csr generate --out -", 0, left)
+        self.assertFalse(rescue_kit.ended("csr sign -", 0, left)["failed"])
 
     def test_only_new_audits_are_written(self):
         with tempfile.TemporaryDirectory() as audits:

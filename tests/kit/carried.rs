@@ -67,7 +67,7 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
         );
         said
     };
-    assert!(rescue().contains("issued 12 certificates"));
+    assert!(rescue().contains("cp1: issued 12 certificates"));
     let audits = || {
         let files = fs::read_dir(bench.path("audits/cp1")).unwrap();
         files.map(|file| file.unwrap().path()).collect::<Vec<_>>()
@@ -90,7 +90,8 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
     assert_eq!(fs::read(audit).unwrap(), first);
     fs::write(odd.join("audit.tar.gz"), vec![0; 20 << 20]).unwrap();
     fs::rename(&odd, odd.with_file_name("large")).unwrap();
-    assert!(String::from_utf8_lossy(&script().stderr).contains("larger than 8 MiB"));
+    let said = String::from_utf8(script().stderr).unwrap();
+    assert!(said.contains("larger than 8 MiB") && said.contains("\nnodes: FAILED"));
     assert_eq!(audits().len(), 3);
 }
 

@@ -291,7 +291,7 @@ def ended(command, status, left):
         answer = json.loads(said)
     except ValueError:
         answer = {}
-    if is_deeper(answer, MOST_DEPTH):
+    if is_deeper(answer, MOST_DEPTH) and not command.startswith("csr sign"):
         raise AnsibleActionFail("the node's answer is nested too deeply; look at the node")
     result = {
         "changed": bool(answer.get("changed")) and not command.startswith(REPORTS),
