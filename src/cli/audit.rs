@@ -40,7 +40,7 @@ pub(super) fn audit(context: &Context, command: &Audit) -> Result<Exit, Failure>
 }
 
 fn show(context: &Context, name: Option<&str>) -> Result<Exit, Failure> {
-    let target = context.target()?;
+    let target = context.target_for_runs()?;
     let run = open(&target, name)?;
     if context.json() {
         let payload = json!({ "plan": run.plan, "timeline": run.records() });

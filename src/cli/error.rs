@@ -306,6 +306,12 @@ impl EndsProgram for RescueError {
             } => Ending::refused(
                 "free some space, or let it leave the node encrypted: --backup-to DIR --encrypt-to KEY",
             ),
+            Self::Copy {
+                source: CopyError::Changing,
+                ..
+            } => Ending::refused(
+                "rescue without --backup-etcd, and copy the data afterwards: rescue-kit backup create --backup-etcd",
+            ),
             Self::Backup(_) | Self::Copy { .. } => {
                 Ending::refused("correct the cause, then run again")
             },

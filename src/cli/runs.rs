@@ -14,8 +14,8 @@ use crate::ops::runs;
 
 pub(super) fn runs(context: &Context, command: &Runs) -> Result<Exit, Failure> {
     let target = match command {
-        Runs::List => context.target_for_runs()?,
-        _ => context.target()?,
+        Runs::List | Runs::Prune { .. } => context.target_for_runs()?,
+        Runs::Abandon { .. } => context.target()?,
     };
     match command {
         Runs::List => {
@@ -58,7 +58,9 @@ pub(super) fn runs(context: &Context, command: &Runs) -> Result<Exit, Failure> {
             preview::refuse(context, "`rescue-kit runs list` shows all runs")?;
             let _lock = target.lock()?;
             let pruned = runs::prune(&target, *keep)?;
-            csr::forget_installed(&target)?;
+            if csr::has_requests(&target)? {
+                csr::forget_installed(&context.target()?)?;
+            }
             if context.json() {
                 let changed = !pruned.is_empty();
                 let payload = json!({ "pruned": pruned });

@@ -2,7 +2,7 @@
 
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::node::inventory::Inventory;
-use crate::node::live_state::{CheckKind, Live, Member, Outcome};
+use crate::node::live_state::{CheckKind, Member, Outcome};
 use crate::node::profile::{Profile, Role};
 
 /// A voting member of etcd that does not answer, while this node's member works.
@@ -13,12 +13,13 @@ pub fn missed_voter<'a>(inventory: &'a Inventory, profile: &Profile) -> Option<&
     let mut health = live.health.iter();
     let is_healthy = health
         .any(|check| check.kind == CheckKind::Health && check.subject == "etcd" && check.passed());
-    (is_healthy || may_vote(live, inventory, profile)).then_some(missed)
+    (is_healthy || may_vote(inventory, profile)).then_some(missed)
 }
 
-/// Whether nothing but its client port speaks against this node's member. Any user can fill that port with idle connections.
-fn may_vote(live: &Live, inventory: &Inventory, profile: &Profile) -> bool {
-    let Some(etcd) = profile.with_role(Role::Etcd) else {
+/// Whether this node's member runs with valid certificates. Silent ports, also those of other members, say nothing against it: any user can
+/// fill them with idle connections.
+pub fn may_vote(inventory: &Inventory, profile: &Profile) -> bool {
+    let (Some(live), Some(etcd)) = (&inventory.live, profile.with_role(Role::Etcd)) else {
         return false;
     };
     let is_harmless =
@@ -29,7 +30,6 @@ fn may_vote(live: &Live, inventory: &Inventory, profile: &Profile) -> bool {
         .keys()
         .filter_map(|id| inventory.authority(id)?.cert());
     live.identity(&etcd.id).is_some()
-        && !live.has_lost_quorum()
         && cas.all(|ca| ca.not_after > inventory.at)
         && leaves.all(|leaf| {
             let defects = defect::of_credential(leaf, inventory, RenewBefore::USUAL);

@@ -68,6 +68,8 @@ pub enum CopyError {
     Differs,
     #[error("other users of this machine could read its keys on that file system")]
     Readable,
+    #[error("etcd gives no snapshot, and changed its files while they were copied")]
+    Changing,
     #[error("it has no data of etcd")]
     NoEtcd,
     #[error("{free} MiB are free, and the copy of etcd's data needs {needed} MiB")]
@@ -177,8 +179,13 @@ fn files_below(target: &Target, directory: &Path) -> Result<Vec<PathBuf>, StoreE
     Ok(files)
 }
 
-/// Packs files of any size, with their paths on the node.
+/// Packs files of any size, with their paths on the node. etcd could not start from files that it changed meanwhile.
 fn pack(target: &Target, files: &[PathBuf], to: &mut dyn Write) -> Result<(), CopyError> {
+    let stamp = |path: &PathBuf| {
+        let meta = open(target, path).ok()??.metadata().ok()?;
+        Some((meta.len(), meta.modified().ok()?))
+    };
+    let before: Vec<_> = files.iter().map(stamp).collect();
     let mut archive = tar::Builder::new(to);
     for path in files {
         // etcd deletes old files of its log at any time.
@@ -189,6 +196,9 @@ fn pack(target: &Target, files: &[PathBuf], to: &mut dyn Write) -> Result<(), Co
         }
     }
     archive.into_inner()?.flush()?;
+    if files.iter().map(stamp).ne(before) {
+        return Err(CopyError::Changing);
+    }
     Ok(())
 }
 
@@ -311,6 +321,8 @@ fn failed(path: &Path, source: CopyError) -> RescueError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ops::target::{Choice, ProfileChoice};
+    use crate::pki::utc::Utc;
 
     #[test]
     fn a_file_that_changes_its_size_adds_nothing_to_the_archive() {
@@ -328,6 +340,26 @@ mod tests {
         };
         assert_eq!(packed(2048).unwrap(), packed(512).unwrap());
         assert_eq!(packed(100), None);
+    }
+
+    #[test]
+    fn files_that_etcd_changes_meanwhile_are_no_copy() {
+        let root = tempfile::tempdir().unwrap();
+        let (at, files) = (root.path().join("db"), [PathBuf::from("/db")]);
+        std::fs::write(&at, "page").unwrap();
+        let choice = Choice {
+            root: root.path().into(),
+            cluster: None,
+            profile: Some(ProfileChoice::Named("kubeadm".to_owned())),
+            system: Utc::from_unix(0),
+            stated: None,
+            state_dir: "state".into(),
+        };
+        let target = Target::open(&choice).unwrap();
+        pack(&target, &files, &mut io::sink()).unwrap();
+        let mut itself = File::options().append(true).open(at).unwrap();
+        let packed = pack(&target, &files, &mut itself);
+        assert!(matches!(packed, Err(CopyError::Changing)));
     }
 
     #[test]

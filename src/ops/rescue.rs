@@ -458,6 +458,11 @@ pub fn roll_back_over(
         }
     };
     let mut run = runs::open_run(target, name)?;
+    // Else the run would count as unfinished, and could never be finished.
+    if let Some(what) = apply::lost_undo(&run)? {
+        let run = name.to_owned();
+        return Err(RescueError::Lost { run, what });
+    }
     apply::overwrite(&mut run, &target.disk).map_err(|error| match run.records().last() {
         Some(record) if matches!(record.body, Body::Overwritten { .. }) => stuck(error),
         _ => unchanged(name, error),

@@ -14,7 +14,7 @@ pub struct Digest([u8; 32]);
 
 impl Digest {
     pub fn of(bytes: &[u8]) -> Self {
-        Self(Sha256::digest(bytes).into())
+        Self(crypto::sha256_of(bytes))
     }
 
     /// Digests the whole content of `reader`.

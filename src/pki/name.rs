@@ -188,8 +188,11 @@ impl Serialize for Name {
 
 /// Replaces characters that could manipulate a terminal or mislead the reader by U+FFFD: control characters with line ends,
 /// bidirectional controls, invisible characters, and blanks after a blank, with which a name could reach the next line and look like a
-/// message there. Use it for all text from files.
+/// message there; also the colon of `hint:`. Use it for all text from files.
 pub fn printable(text: &str) -> String {
+    if text.contains("hint:") {
+        return printable(&text.replace("hint:", "hint\u{fffd}"));
+    }
     if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) && !text.contains("  ") {
         return text.to_owned();
     }
@@ -334,7 +337,7 @@ mod tests {
     #[test]
     fn blanks_in_names_are_shown() {
         let shown = printable("k   \u{a0}hint: reboot");
-        assert_eq!(shown, "k \u{fffd}\u{fffd}\u{fffd}hint: reboot");
+        assert_eq!(shown, "k \u{fffd}\u{fffd}\u{fffd}hint\u{fffd} reboot");
         assert_eq!(visible("a   b\u{7}"), "a   b\u{fffd}");
     }
 

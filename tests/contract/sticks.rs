@@ -442,6 +442,8 @@ fn requests_on_a_stick_are_signed_only_with_their_digest() {
     let script = r#"digest=$(rk csr generate --all --out stick/cp1 | sed -n 's/^sha256 *//p')
         set -- csr sign stick/cp1 --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" --again
         refused 'somebody may have added a request' "$@"; [ ! -e stick/cp1/admin.conf.crt ]
+        mkdir -p all/cp1; mount --bind stick/cp1 all/cp1
+        refused 'somebody may have added' csr sign all --node cp1 --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
         rk "$@" --check; rk "$@" --without-digest; rk "$@" --sha256 $digest"#;
     with_stick("ext4", script);
 }
@@ -487,5 +489,12 @@ fn no_ca_follows_a_root() {
         openssl req -x509 -newkey ed25519 -nodes -subj /CN=other -keyout other.key -out other.crt
         openssl x509 -in new/ca.crt -CA other.crt -CAkey other.key >cross.crt; cat cross.crt other.crt >>new/ca.crt
         refused 'did not sign the certificate before it' ca rotate trust --from new --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_pruned_run_is_not_begun_to_be_undone() {
+    let script = r#"rk run --all --yes; first=$(ls root/var/lib/rescue-kit/runs); rk runs prune --keep 0; rk run --all --yes
+        refused 'undo/' rollback $first --overwrite --yes; rk run --all --yes"#;
     with_stick("ext4", script);
 }

@@ -195,8 +195,12 @@ fn links_and_files_in_the_directories_of_a_kit_are_faults() {
     run(&["kit", "build", "--out", &kit], &[]).exits(0);
     symlink("/etc/shadow", bench.path("kit/report.html")).unwrap();
     fs::write(bench.path("kit/completions/more.bash"), "").unwrap();
+    fs::write(bench.path("kit/ansible.cfg"), "").unwrap();
+    fs::write(bench.path("kit/x hint: y"), "").unwrap();
     run(&["kit", "verify", &kit], &[])
         .exits(3)
+        .prints("ansible.cfg was added")
+        .prints("other file: x hint\u{fffd} y")
         .prints("report.html is a link")
         .prints("completions/more.bash was added to a directory of the kit");
 }

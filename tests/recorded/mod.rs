@@ -130,7 +130,7 @@ fn a_stalled_client_port_does_not_allow_a_restart_that_costs_the_quorum() {
             check.outcome = silence.clone();
         }
         live.members
-            .extend([Outcome::Pass, silence].map(|state| Member {
+            .extend([silence.clone(), silence].map(|state| Member {
                 name: "another".to_owned(),
                 is_learner: false,
                 here: false,

@@ -33,9 +33,12 @@ pub enum GateError {
     NotRestarted,
     #[error("there is no request")]
     NoRequest,
-    /// The port does not answer, or presents another certificate than that in the file.
+    /// Nothing listens on the port, or it presents another certificate than that in the file.
     #[error("{0}")]
     Port(String),
+    /// The port shows no certificate, for example because other programs hold all its connections.
+    #[error("{0}")]
+    Stalled(String),
     /// A process started, restarted or exited, so the watch begins again.
     #[error("{0} was restarted or ended while it was watched")]
     Restarted(String),

@@ -10,6 +10,7 @@ use crate::apply::restart::{ANSWER, ConvergeError, GateError, ProcessController,
 use crate::diagnose::quorum;
 use crate::host::clock;
 use crate::node::live_state::{self, voters};
+use crate::node::location::Observed;
 use crate::node::profile::{Consumer, Role};
 use crate::observe::clients::{Access, with_causes};
 use crate::observe::live::{peers, ports, proof};
@@ -39,7 +40,7 @@ impl ProcessController<'_> {
                 every: TICK,
             };
             let reloaded = self.wait(&wait, || self.serves_files(consumer));
-            if reloaded.is_err() && !self.holds_quorum(consumer) {
+            if reloaded.is_err_and(|why| self.needs_restart(consumer, &why)) {
                 proof.was = self.name_of(consumer);
                 done.before.clone_from(&proof.was);
                 self.restart(consumer)?;
@@ -65,6 +66,20 @@ impl ProcessController<'_> {
         done.local = self.local.get();
         done.took_ms = millis(watch);
         Ok(done)
+    }
+
+    /// Whether to restart a component that does not serve its files. A user can fill etcd's port with idle connections; a restart would
+    /// then end those of the API server, too.
+    fn needs_restart(&self, consumer: &Consumer, stopped: &Stopped) -> bool {
+        let is_stalled = matches!(
+            stopped,
+            Stopped::Failed {
+                why: GateError::Stalled(_),
+                ..
+            }
+        ) && consumer.role == Some(Role::Etcd)
+            && quorum::may_vote(self.inventory, self.profile);
+        !is_stalled && !self.holds_quorum(consumer)
     }
 
     /// Whether this is a working member of etcd while another one is down. The plan would have refused to restart it.
@@ -238,7 +253,10 @@ fn healthy_member(access: &Access) -> Result<(), GateError> {
 fn serves(at: SocketAddr, name: Option<&str>, leaf: Option<&Cert>) -> Result<(), GateError> {
     let served = ports::served(at, name, ANSWER);
     let failure = live_state::unserved(at, &served, leaf.map(Cert::sha256).as_ref());
-    failure.map_or(Ok(()), |why| Err(GateError::Port(why)))
+    failure.map_or(Ok(()), |why| match served {
+        Observed::Unknown(_) => Err(GateError::Stalled(why)),
+        _ => Err(GateError::Port(why)),
+    })
 }
 
 /// Shortens a container's id to twelve characters, as `crictl ps` shows it.

@@ -467,7 +467,7 @@ pub fn foreign(path: &Path) -> Result<Option<String>, StoreError> {
 
 fn name_a_copy(path: &Path, text: String) -> Failure {
     let hint = format!(
-        "copy it, check the copy, which nobody else can change, and name that: {}",
+        "copy it, check the copy (keys and CAs by fingerprints that came another way), and name that: {}",
         copy(path)
     );
     Failure::new(Exit::Refused, text, hint)

@@ -4,6 +4,7 @@ mod key;
 mod pipe;
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
@@ -19,6 +20,7 @@ use crate::cli::terminal::{stderr, stdout};
 use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::host::clock;
+use crate::host::fs::RunDir;
 use crate::node::inventory::Inventory;
 use crate::node::profile::Profile;
 use crate::observe::Depth;
@@ -155,10 +157,13 @@ fn show_made(
         }
     }
     let count = manifest.requests.len();
-    stdout(&format!("{count} request(s) in {}\n", out.display()));
+    stdout(&format!(
+        "{count} request(s) in {}\n",
+        printable(&out.to_string_lossy())
+    ));
     stdout(&format!("keys    {}\n", made.keys.display()));
     stdout(&format!("sha256  {}\n", made.sha256));
-    let out = quoted_path(out);
+    let out = printable(&quoted_path(out));
     stdout("next    on the machine with the CA key, then here:\n");
     // A worker gets certificates for its own names only if the signer names it.
     let name = manifest
@@ -309,11 +314,22 @@ fn refuse_unproved(args: &Sign) -> Result<(), Failure> {
     if !args.sha256.is_empty() || args.without_digest {
         return Ok(());
     }
-    config::foreign(&args.folder)?.map_or(Ok(()), |place| {
-        let text = format!("{place}, so somebody may have added a request of his own");
-        let hint = "type the digest that `csr generate` printed: --sha256 DIGEST; only if nobody else had the disk: --without-digest";
-        Err(Failure::new(Exit::Refused, text, hint))
-    })
+    // A stick can be mounted as the folder of one node.
+    let device = |path: &Path| path.symlink_metadata().map(|meta| meta.dev()).ok();
+    let names = RunDir::on_host(&args.folder)?.list("")?.into_iter();
+    let inside = names.map(|name| args.folder.join(name));
+    let own = device(&args.folder);
+    for folder in inside
+        .filter(|path| device(path) != own)
+        .chain([args.folder.clone()])
+    {
+        if let Some(place) = config::foreign(&folder)? {
+            let text = format!("{place}, so somebody may have added a request of his own");
+            let hint = "type the digest that `csr generate` printed: --sha256 DIGEST; only if nobody else had the disk: --without-digest";
+            return Err(Failure::new(Exit::Refused, text, hint));
+        }
+    }
+    Ok(())
 }
 
 /// Prints the result. Fails if a request was refused.

@@ -3,11 +3,8 @@
 use std::io::{self, Read};
 use std::path::Path;
 
-use indexmap::IndexMap;
-use serde::Deserialize;
-use serde::de::IgnoredAny;
-use serde_json::value::RawValue;
-use serde_json::{Map, Value, json};
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::{Deserializer, Map, Value, json};
 
 use crate::cli::args::Sign;
 use crate::cli::context::Context;
@@ -49,23 +46,39 @@ pub(super) fn requests(args: &Sign) -> Result<Input, Failure> {
             is_one: true,
         });
     }
-    if !args.many || !bytes.trim_ascii_start().starts_with(b"{") {
-        parsed::<Option<IgnoredAny>>(&bytes)?;
+    parsed::<IgnoredAny>(&bytes)?;
+    let Some(texts) = members(&bytes).filter(|_| args.many) else {
         let hint = "for one node: --node NAME; for several: --many, and an object with the text of each node by its name";
         let text = "stdin does not say which nodes the requests must be from";
         return Err(Failure::usage(text, hint));
-    }
-    // Each text is parsed alone, so that one that is too deep or too large stops no other node.
-    let texts: IndexMap<String, &RawValue> = parsed(&bytes)?;
-    let text = |raw: &str| match raw.chars().next() {
-        Some('"' | 'n') => serde_json::from_str(raw).unwrap_or_default(),
-        _ => Value::from(raw),
     };
-    let texts = texts.into_iter().map(|(name, raw)| (name, text(raw.get())));
     Ok(Input {
-        texts: texts.collect(),
+        texts: texts.into_iter().collect(),
         is_one: false,
     })
+}
+
+/// The members of a valid JSON object, each as a string or null, so that one that is too deep or too large stops no other node.
+fn members(json: &[u8]) -> Option<Map<String, Value>> {
+    fn first(json: &[u8]) -> Option<(&[u8], &[u8])> {
+        let mut values = Deserializer::from_slice(json).into_iter::<IgnoredAny>();
+        values.next()?.ok()?;
+        let (value, rest) = json.split_at(values.byte_offset());
+        // One byte separates it from the next value.
+        Some((value.trim_ascii(), rest.trim_ascii_start().get(1..)?))
+    }
+    let mut rest = json.trim_ascii_start().strip_prefix(b"{")?;
+    let mut all = Map::new();
+    while let Some((name, behind)) = first(rest) {
+        let text;
+        (text, rest) = first(behind)?;
+        let text = match text.first() {
+            Some(b'"' | b'n') => serde_json::from_slice(text).unwrap_or_default(),
+            _ => String::from_utf8_lossy(text).into(),
+        };
+        all.insert(serde_json::from_slice(name).ok()?, text);
+    }
+    Some(all)
 }
 
 /// Reads the certificates of this node.
@@ -87,7 +100,7 @@ fn read(limit: u64) -> Result<Vec<u8>, Failure> {
     Ok(bytes)
 }
 
-fn parsed<'a, T: Default + Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Failure> {
+fn parsed<T: Default + DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
     if bytes.trim_ascii().is_empty() {
         return Ok(T::default());
     }
@@ -138,4 +151,27 @@ pub(super) fn sign(context: &Context, signing: &Signing, input: &Input) -> Resul
     };
     report(&failure, None, false);
     Ok(failure.ending.exit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_members_of_an_object_are_not_parsed() {
+        let found = members(br#" { "a" : {"b": "},"} , "c":null,"d":"[]","e":1 } "#).unwrap();
+        let all = json!({ "a": r#"{"b": "},"}"#, "c": null, "d": "[]", "e": "1" });
+        assert_eq!(Value::Object(found), all);
+        assert_eq!(members(b"{ }"), Some(Map::new()));
+        assert_eq!(members(b"[]"), None);
+    }
+
+    /// Any dependency could switch on the feature `raw_value` of `serde_json`.
+    #[test]
+    fn no_key_makes_a_string_be_parsed_as_json() {
+        let value: Value = parsed(br#"{"$serde_json::private::RawValue": "[]"}"#)
+            .ok()
+            .unwrap();
+        assert!(value.is_object());
+    }
 }

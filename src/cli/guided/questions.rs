@@ -256,7 +256,7 @@ impl Visit<'_> {
                 let copy = config::copy(&path);
                 format!(
                     "saved; on a node: {copy}; check the copy, then: {}\n",
-                    later(&format!("~/{}", quoted(name)))
+                    later("COPY")
                 )
             });
         }

@@ -141,9 +141,10 @@ impl Row {
     /// The user and groups, for display.
     pub fn who(&self) -> String {
         let user = self.user.as_deref().unwrap_or("unknown user");
+        // A user's token can name any number of groups.
         match self.groups.as_slice() {
-            [] => printable(user),
-            groups => printable(&format!("{user} ({})", groups.join(", "))),
+            [] => printable(&format!("{user:.200}")),
+            groups => printable(&format!("{user:.200} ({:.400})", groups.join(", "))),
         }
     }
 }

@@ -12,6 +12,7 @@ use flate2::{Compression, GzBuilder};
 use tar::{Archive, Builder, EntryType, Header};
 use zeroize::Zeroizing;
 
+use crate::pki::name::word;
 use crate::pki::utc::Utc;
 
 /// 64 MiB.
@@ -48,14 +49,14 @@ pub struct Entry {
 #[non_exhaustive]
 pub enum ArchiveError {
     /// A member is not a regular file.
-    #[error("`{}` in the archive is {kind}", name.escape_debug())]
+    #[error("`{}` in the archive is {kind}", word(&name.escape_debug().to_string()))]
     Kind {
         name: String,
         /// The type with its article, such as `a hard link`.
         kind: &'static str,
     },
     /// A name is absolute, leads upwards, is empty or too long, occurs twice, or is both a file and a directory.
-    #[error("the name `{}` in the archive {why}", name.escape_debug())]
+    #[error("the name `{}` in the archive {why}", word(&name.escape_debug().to_string()))]
     Name {
         name: String,
         /// A predicate, such as `is absolute`.
@@ -78,7 +79,7 @@ pub enum ArchiveError {
     #[error("the archive ends too early")]
     Truncated,
     /// A PAX header has more than a `path`.
-    #[error("the header of `{}` in the archive is not supported", name.escape_debug())]
+    #[error("the header of `{}` in the archive is not supported", word(&name.escape_debug().to_string()))]
     Unsupported { name: String },
     #[error("cannot write the archive")]
     Write { source: io::Error },

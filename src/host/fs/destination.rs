@@ -133,7 +133,7 @@ pub(super) enum Made {
 pub(super) fn follow(path: &Path, made: Made) -> Result<OwnedFd, StoreError> {
     let own = geteuid().as_raw();
     let (mut rights, mut is_shared, mut foreign) = (Rights::Own, false, None);
-    let mut is_carried = false;
+    let (mut is_carried, mut owner_above) = (false, 0);
     let root = rustix::fs::open("/", HANDLE, Mode::empty()).map_err(failed!(Open, path))?;
     let found = walk_with(root.as_fd(), path, |file, stat| {
         rights.pass(file, stat, own);
@@ -142,14 +142,18 @@ pub(super) fn follow(path: &Path, made: Made) -> Result<OwnedFd, StoreError> {
         let is_link = file_type(stat) == FileType::Symlink;
         is_carried |= is_link && Medium::of(file).is_some();
         if let Rights::User { uid, .. } = rights
-            && (is_link || made == Made::ByUs && is_shared && !is_ours)
+            && (is_link || made == Made::ByUs && is_shared && !is_ours && owner != owner_above)
         {
             foreign.get_or_insert(if is_ours { uid } else { owner });
         }
         // A link has no files.
         if !is_link {
-            is_shared = stat.st_mode & 0o002 != 0
-                || is_ours && Rights::writer(file, stat, own) != Rights::Own;
+            is_shared = if is_ours {
+                Rights::writer(file, stat, own) != Rights::Own
+            } else {
+                stat.st_mode & 0o022 != 0
+            };
+            owner_above = owner;
         }
     });
     if is_carried {
@@ -293,7 +297,7 @@ mod tests {
         chown(at("team"), Some(0), JANE).unwrap();
         chown(at("drop"), Some(1001), None).unwrap();
         chown(at("drop/foreseen"), JANE, JANE).unwrap();
-        for (name, mode) in [("tmp", 0o1777), ("drop", 0o1777), ("team", 0o2775)] {
+        for (name, mode) in [("tmp", 0o1777), ("drop", 0o770), ("team", 0o2775)] {
             fs::set_permissions(at(name), fs::Permissions::from_mode(mode)).unwrap();
         }
         symlink(at("secret"), at("jane/link")).unwrap();

@@ -19,6 +19,8 @@ use super::disk::{Disk, check};
 use super::walk::{MAX_LINKS, entry, read_link, walk_with};
 use super::{StoreError, failed};
 use crate::host::removable::mount_table;
+use crate::node::location::{Blob, Observed, Place};
+use crate::node::passwd;
 pub use crate::node::passwd::FIRST_USER;
 
 /// `FUSE_SUPER_MAGIC` and `PROC_SUPER_MAGIC` of `linux/magic.h`.
@@ -281,6 +283,25 @@ impl Disk {
         Ok(0)
     }
 
+    /// As [`Disk::rights_at`], with the user's own group: he need not be in that of his home.
+    pub fn rights_to_write(&self, path: &Path, trusted: u32) -> Result<Rights, StoreError> {
+        let (uid, of_file) = match self.rights_at(path, trusted)? {
+            Rights::User { uid, gid } if uid != NOBODY => (uid, gid),
+            other => return Ok(other),
+        };
+        let accounts = match self.read(&Place::File("/etc/passwd".into()))? {
+            Observed::Present((_, Blob::File(text))) => passwd::accounts(&text),
+            _ => Vec::new(),
+        };
+        let gid = match accounts.iter().find(|account| account.uid == uid) {
+            Some(account) => account.gid,
+            // The user of a directory service.
+            None if of_file >= FIRST_USER || of_file == uid => of_file,
+            None => NOBODY,
+        };
+        Ok(Rights::User { uid, gid })
+    }
+
     /// Returns the rights for reading the file at `path`. Besides root, the user `trusted` may own files and directories.
     pub fn rights_at(&self, path: &Path, trusted: u32) -> Result<Rights, StoreError> {
         check(path)?;
@@ -336,7 +357,6 @@ mod tests {
     use std::os::unix::fs::{PermissionsExt, chown, lchown, symlink};
 
     use super::*;
-    use crate::node::location::{Observed, Place};
 
     #[test]
     fn the_first_user_who_can_change_the_path_counts() {

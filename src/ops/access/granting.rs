@@ -86,7 +86,7 @@ pub fn write_new(path: &Path, bytes: &[u8]) -> Result<(), AccessError> {
 fn rights_beside(path: &Path) -> Result<Rights, StoreError> {
     let at = std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf());
     let host = Disk::open(Path::new("/"))?;
-    host.rights_at(
+    host.rights_to_write(
         at.parent().unwrap_or(&at),
         rustix::process::geteuid().as_raw(),
     )

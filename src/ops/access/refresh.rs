@@ -7,7 +7,6 @@ use zeroize::Zeroizing;
 
 use crate::apply::journal::{Body, RunEnd};
 use crate::apply::run_dir::{self, Run, RunError};
-use crate::host::fs::rights::NOBODY;
 use crate::host::fs::{Rights, StoreError, Times};
 use crate::node::inventory::{CredentialState, Inventory};
 use crate::node::kubeconfig::{Edit, KubeconfigError};
@@ -272,7 +271,9 @@ fn judge(
         return left("it has a path that is not UTF-8, which the journal cannot hold");
     }
     let place = Place::File(at.clone());
-    let rights = rights_at(target, path, trusted(&done.inventory))?;
+    let rights = target
+        .disk
+        .rights_to_write(path, trusted(&done.inventory))?;
     let (version, text) = match rights.act(|| target.disk.read(&place))?? {
         Observed::Present((version, Blob::File(text))) => (version, text),
         Observed::Unknown(why) => return left(&format!("it {why}")),
@@ -306,26 +307,13 @@ fn judge(
 /// Saves the old file beside the copy, then replaces the copy, with the rights of the user who can change the directory.
 fn replace_copy(target: &Target, due: &Due, trusted: u32) -> Result<PathBuf, StoreError> {
     let directory = due.at.parent().unwrap_or(&due.at);
-    let rights = rights_at(target, directory, trusted)?;
+    let rights = target.disk.rights_to_write(directory, trusted)?;
     let mut meta = due.version.meta.clone();
     // A user can give a file to his own group only.
     if let Rights::User { gid, .. } = rights {
         meta.gid = gid;
     }
     rights.act(|| swap_copy(target, due, meta))?
-}
-
-/// The rights of the user who can change a path, with his own group: he need not be in that of his home.
-fn rights_at(target: &Target, path: &Path, trusted: u32) -> Result<Rights, StoreError> {
-    Ok(match target.disk.rights_at(path, trusted)? {
-        Rights::User { uid, .. } if uid != NOBODY => {
-            let mut accounts = kubeconfigs::accounts(target)?.into_iter();
-            let account = accounts.find(|account| account.uid == uid);
-            let gid = account.map_or(NOBODY, |account| account.gid);
-            Rights::User { uid, gid }
-        },
-        other => other,
-    })
 }
 
 /// Owner, `SELinux` label and mode stay, except that only the owner can still read it.

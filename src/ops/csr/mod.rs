@@ -98,6 +98,11 @@ struct Pending {
     manifest: Manifest,
 }
 
+/// Whether the state directory has the keys of requests, or what is left of them.
+pub fn has_requests(target: &Target) -> Result<bool, StoreError> {
+    Ok(!target.state.names(&requests_dir(target))?.is_empty())
+}
+
 fn requests_dir(target: &Target) -> PathBuf {
     target.look.state_dir.join("requests")
 }

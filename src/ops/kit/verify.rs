@@ -167,6 +167,9 @@ fn foreign(name: &str, own: &[File]) -> Option<Fault> {
 fn added(directory: &Path, name: &str) -> Option<Fault> {
     let what = match name.split_once('/') {
         _ if directory.join(name).is_symlink() => "is a link",
+        None if name.eq_ignore_ascii_case("ansible.cfg") => {
+            "was added, and can make Ansible run any program"
+        },
         // macOS leaves hidden files in every directory.
         Some((_, file)) if !file.is_empty() && !file.starts_with('.') => {
             "was added to a directory of the kit"

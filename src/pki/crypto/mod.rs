@@ -54,8 +54,18 @@ pub enum CryptoError {
 
 pub use sealed::{SealError, unseal};
 
-/// Digests the whole content of `reader`, such as this program, which most commands digest. On processors without instructions for
-/// SHA-256, `ring` is faster than `sha2`.
+/// On processors without instructions for SHA-256, `ring` is faster than `sha2`.
+pub fn sha256_of(bytes: &[u8]) -> [u8; 32] {
+    digest_bytes(ring::digest::digest(&ring::digest::SHA256, bytes))
+}
+
+fn digest_bytes(digest: ring::digest::Digest) -> [u8; 32] {
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(digest.as_ref());
+    bytes
+}
+
+/// As [`sha256_of`], for the whole content of `reader`, such as this program.
 pub fn sha256(reader: &mut dyn Read) -> io::Result<[u8; 32]> {
     let mut hasher = ring::digest::Context::new(&ring::digest::SHA256);
     let mut piece = vec![0; 64 << 10];
@@ -65,9 +75,7 @@ pub fn sha256(reader: &mut dyn Read) -> io::Result<[u8; 32]> {
             length => hasher.update(&piece[..length]),
         }
     }
-    let mut digest = [0; 32];
-    digest.copy_from_slice(hasher.finish().as_ref());
-    Ok(digest)
+    Ok(digest_bytes(hasher.finish()))
 }
 
 /// A private key that signs certificates. It cannot be copied, and `Debug` prints only the algorithm.
