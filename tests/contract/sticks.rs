@@ -450,13 +450,13 @@ fn requests_on_a_stick_are_signed_only_with_their_digest() {
 
 #[test]
 fn a_dropped_key_is_not_trusted_again() {
-    let script = r#"for what in ca sa; do
+    let script = r"for what in ca sa; do
             for from in first second; do
                 rk $what rotate begin --out $from --yes
                 for phase in trust sign drop; do rk $what rotate $phase --from $from --yes; done
             done
             refused 'that this node has dropped' $what rotate trust --from first --yes
-        done"#;
+        done";
     with_stick("ext4", script);
 }
 
@@ -477,24 +477,24 @@ fn a_backup_does_not_bring_back_a_key_that_was_replaced_by_hand() {
 
 #[test]
 fn a_file_that_is_copied_among_the_backups_is_not_one_of_this_node() {
-    let script = r#"rk backup create; set -- root/var/lib/rescue-kit/backups/*; rk backup restore $1 --yes
+    let script = r"rk backup create; set -- root/var/lib/rescue-kit/backups/*; rk backup restore $1 --yes
         zcat $1 | gzip -9 >other; mv other $1
-        refused 'not a backup that this node made' backup restore $1 --yes"#;
+        refused 'not a backup that this node made' backup restore $1 --yes";
     with_stick("ext4", script);
 }
 
 #[test]
 fn no_ca_follows_a_root() {
-    let script = r#"rk ca rotate begin ca --out new --yes
+    let script = r"rk ca rotate begin ca --out new --yes
         openssl req -x509 -newkey ed25519 -nodes -subj /CN=other -keyout other.key -out other.crt
         openssl x509 -in new/ca.crt -CA other.crt -CAkey other.key >cross.crt; cat cross.crt other.crt >>new/ca.crt
-        refused 'did not sign the certificate before it' ca rotate trust --from new --yes"#;
+        refused 'did not sign the certificate before it' ca rotate trust --from new --yes";
     with_stick("ext4", script);
 }
 
 #[test]
 fn a_pruned_run_is_not_begun_to_be_undone() {
-    let script = r#"rk run --all --yes; first=$(ls root/var/lib/rescue-kit/runs); rk runs prune --keep 0; rk run --all --yes
-        refused 'undo/' rollback $first --overwrite --yes; rk run --all --yes"#;
+    let script = r"rk run --all --yes; first=$(ls root/var/lib/rescue-kit/runs); rk runs prune --keep 0; rk run --all --yes
+        refused 'undo/' rollback $first --overwrite --yes; rk run --all --yes";
     with_stick("ext4", script);
 }
