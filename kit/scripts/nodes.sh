@@ -16,6 +16,13 @@ fi
 kit=$(cd "$(dirname "$0")/.." && pwd)
 operator=$1 ticket=$2 program=${RESCUE_KIT_PATH:-/usr/local/sbin/rescue-kit}
 shift 2
+for host; do
+	case $host in '' | -* | *[!A-Za-z0-9._:%-]*)
+		echo 'nodes: a HOST has other characters than a name or an address' >&2
+		exit 2
+		;;
+	esac
+done
 
 work=$(mktemp -d)
 finished=''

@@ -106,7 +106,8 @@ pub fn write_etcd(
 ) -> Result<Kept, RescueError> {
     let data = inventory.facts.first("flag:etcd:data-dir");
     let data = data.map_or("/var/lib/etcd", |fact| &fact.value);
-    let files = files_below(target, &Path::new(data).join("member"))?;
+    let member = Path::new(data).join("member");
+    let files = files_below(target, &member)?;
     if files.is_empty() {
         return Err(failed(Path::new(data), CopyError::NoEtcd));
     }
@@ -133,6 +134,8 @@ pub fn write_etcd(
         let name = format!("etcd-snapshot-{run}.db");
         return write(&to, readers, &name, &mut |file| Ok(etcd.snapshot(file)?));
     }
+    // etcd may have begun another file of its log while it was asked.
+    let files = files_below(target, &member)?;
     let name = format!("etcd-files-{run}.tar");
     write(&to, readers, &name, &mut |file| pack(target, &files, file))
 }

@@ -430,7 +430,9 @@ pub fn affected_places(
         let left = commits.filter(|commit| !journal::is_placed(run.records(), commit.id));
         return Ok(left.map(|commit| commit.at.clone()).collect());
     }
-    if !overwrite {
+    if overwrite {
+        refuse_lost_undo(&run, name)?;
+    } else {
         refuse_irreversible(target, &run, name)?;
     }
     let done = commits.rev().filter(|commit| placed(commit.id));
@@ -459,10 +461,7 @@ pub fn roll_back_over(
     };
     let mut run = runs::open_run(target, name)?;
     // Else the run would count as unfinished, and could never be finished.
-    if let Some(what) = apply::lost_undo(&run)? {
-        let run = name.to_owned();
-        return Err(RescueError::Lost { run, what });
-    }
+    refuse_lost_undo(&run, name)?;
     apply::overwrite(&mut run, &target.disk).map_err(|error| match run.records().last() {
         Some(record) if matches!(record.body, Body::Overwritten { .. }) => stuck(error),
         _ => unchanged(name, error),
@@ -488,6 +487,7 @@ fn unchanged(name: &str, error: ApplyError) -> RescueError {
 
 /// Refuses a rollback that would overwrite another process's changes, or whose backup files are missing.
 fn refuse_irreversible(target: &Target, run: &Run, name: &str) -> Result<(), RescueError> {
+    refuse_lost_undo(run, name)?;
     let places = apply::foreign_changes(run, &target.disk)?;
     if !places.is_empty() {
         return Err(RescueError::Foreign {
@@ -495,19 +495,20 @@ fn refuse_irreversible(target: &Target, run: &Run, name: &str) -> Result<(), Res
             places,
         });
     }
-    let lost = match apply::lost_undo(run)? {
-        None if apply::has_lost_journal(run, &target.disk)? => {
-            Some("the end of the journal".to_owned())
-        },
-        lost => lost,
-    };
-    if let Some(what) = lost {
+    if apply::has_lost_journal(run, &target.disk)? {
         return Err(RescueError::Lost {
             run: name.to_owned(),
-            what,
+            what: "the end of the journal".to_owned(),
         });
     }
     Ok(())
+}
+
+fn refuse_lost_undo(run: &Run, name: &str) -> Result<(), RescueError> {
+    apply::lost_undo(run)?.map_or(Ok(()), |what| {
+        let run = name.to_owned();
+        Err(RescueError::Lost { run, what })
+    })
 }
 
 /// Stops and starts processes; `None` if the files are not those of the running system.

@@ -495,6 +495,7 @@ fn no_ca_follows_a_root() {
 #[test]
 fn a_pruned_run_is_not_begun_to_be_undone() {
     let script = r"rk run --all --yes; first=$(ls root/var/lib/rescue-kit/runs); rk runs prune --keep 0; rk run --all --yes
-        refused 'undo/' rollback $first --overwrite --yes; rk run --all --yes";
+        for flags in --yes '--overwrite --check' '--overwrite --yes'; do refused 'undo/' rollback $first $flags; done
+        rk run --all --yes";
     with_stick("ext4", script);
 }

@@ -52,6 +52,8 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
             .output()
             .unwrap()
     };
+    let words = [&format!("{kit}/scripts/nodes.sh"), "J", "CHG-1", "x/;e #"];
+    other("sh", &words, bench.0.path()).exits(2);
     let rescue = || {
         let ran = script();
         assert!(

@@ -35,7 +35,7 @@ use crate::ops::target::{self, Target};
 use crate::pki::cert_template::Usage;
 use crate::pki::digest::Digest;
 use crate::pki::issue::Authority;
-use crate::pki::name::{printable, quoted, quoted_path};
+use crate::pki::name::{printable, quoted, quoted_path, visible};
 use crate::plan::Policy;
 use crate::plan::csr_folder::terms::{self, Terms};
 use crate::report::text::{command, labelled};
@@ -163,7 +163,7 @@ fn show_made(
     ));
     stdout(&format!("keys    {}\n", made.keys.display()));
     stdout(&format!("sha256  {}\n", made.sha256));
-    let out = printable(&quoted_path(out));
+    let out = visible(&quoted_path(out));
     stdout("next    on the machine with the CA key, then here:\n");
     // A worker gets certificates for its own names only if the signer names it.
     let name = manifest

@@ -141,10 +141,16 @@ impl Row {
     /// The user and groups, for display.
     pub fn who(&self) -> String {
         let user = self.user.as_deref().unwrap_or("unknown user");
-        // A user's token can name any number of groups.
-        match self.groups.as_slice() {
-            [] => printable(&format!("{user:.200}")),
-            groups => printable(&format!("{user:.200} ({:.400})", groups.join(", "))),
+        // A user's token can name any number of groups. Those of Kubernetes matter most.
+        let mut groups: Vec<&str> = self.groups.iter().map(String::as_str).collect();
+        groups.sort_by_key(|group| !group.starts_with("system:"));
+        let who = match groups.as_slice() {
+            [] => printable(user),
+            groups => printable(&format!("{user} ({})", groups.join(", "))),
+        };
+        match who.chars().count().checked_sub(600) {
+            Some(more @ 1..) => format!("{who:.600}... and {more} more characters"),
+            _ => who,
         }
     }
 }
