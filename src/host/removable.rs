@@ -6,8 +6,9 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
-use rustix::fs::{FileType, StatVfsMountFlags, major, minor, statvfs};
+use rustix::fs::{FileType, Stat, StatVfsMountFlags, major, minor, statvfs};
 
 /// The disks by their numbers.
 const DISKS: &str = "/sys/dev/block";
@@ -53,7 +54,10 @@ pub enum Medium {
 impl Medium {
     /// The medium of an open file, directory or link; `None` for a disk of this machine.
     pub fn of(file: BorrowedFd<'_>) -> Option<Self> {
-        let unknown = || is_on_further_disk(file).then_some(Self::Unknown);
+        if rustix::fs::fstat(file).is_ok_and(|stat| is_beside_root(&stat)) {
+            return None;
+        }
+        let unknown = || is_on_disk(file).then_some(Self::Unknown);
         let Some(mount) = mount_of(file) else {
             return unknown();
         };
@@ -76,6 +80,12 @@ impl Medium {
     }
 }
 
+/// Whether a file is on the file system of `/`. The kernel sets the device number, also for the file system of a user's program.
+pub fn is_beside_root(file: &Stat) -> bool {
+    static ROOT: LazyLock<Option<Stat>> = LazyLock::new(|| rustix::fs::stat("/").ok());
+    ROOT.is_some_and(|root| root.st_dev == file.st_dev)
+}
+
 /// The mount is known by its id: the maker of a stick can choose its mount point by the label, and btrfs has several device numbers.
 fn mount_of(file: BorrowedFd<'_>) -> Option<Mount> {
     let about = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;
@@ -89,13 +99,10 @@ fn mount_of(file: BorrowedFd<'_>) -> Option<Mount> {
     mounted(line).next()
 }
 
-/// Whether a file is on a disk, but not on that of `/`.
-fn is_on_further_disk(file: BorrowedFd<'_>) -> bool {
-    let (Ok(stat), Ok(root)) = (rustix::fs::fstat(file), rustix::fs::stat("/")) else {
-        return true;
-    };
+/// Whether a file is on a disk instead of in memory.
+fn is_on_disk(file: BorrowedFd<'_>) -> bool {
     let is_btrfs = || rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == BTRFS);
-    stat.st_dev != root.st_dev && (major(stat.st_dev) != 0 || is_btrfs())
+    !rustix::fs::fstat(file).is_ok_and(|stat| major(stat.st_dev) == 0 && !is_btrfs())
 }
 
 /// The text of `/proc/self/mountinfo`, in which mount points need not be UTF-8. Empty if the host does not show it.

@@ -1,6 +1,6 @@
 //! Reads and writes the private directory of a run: journal, staged files, undo copies, archives.
 //!
-//! Names are `name` or `directory/name`; the directory is created by the first write. Files have mode 0600 unless published,
+//! Names are `name` or `directory/name`; the directory is created by the first write. Files have mode 0600 by default,
 //! directories 0700. Links are never followed.
 
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ use super::{StoreError, failed, is_plain, retry};
 pub const LIMIT: u64 = 64 << 20;
 
 /// Mode 0600.
-const OWNER: Mode = Mode::RUSR.union(Mode::WUSR);
+pub(super) const OWNER: Mode = Mode::RUSR.union(Mode::WUSR);
 
 /// How many files are synced at once.
 const SYNCERS: usize = 8;
@@ -66,12 +66,6 @@ impl RunDir {
         Ok(())
     }
 
-    /// As [`RunDir::write`], but with mode 0644. For files without secrets.
-    pub fn publish(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
-        let readable_by_all = OWNER | Mode::RGRP | Mode::ROTH;
-        self.put(name, bytes, readable_by_all, Durable::Now)
-    }
-
     /// Writes a file of any size atomically and syncs it. `write` writes the content; after an error the file is as before.
     pub fn write_with<E: From<StoreError>>(
         &self,
@@ -83,7 +77,16 @@ impl RunDir {
 
     /// Writes a file without syncing it. After many files, call [`RunDir::sync`] once.
     pub fn write_unsynced(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
-        self.put(name, bytes, OWNER, Durable::Later)?;
+        self.put_unsynced(name, bytes, OWNER)
+    }
+
+    pub(super) fn put_unsynced(
+        &self,
+        name: &str,
+        bytes: &[u8],
+        mode: Mode,
+    ) -> Result<(), StoreError> {
+        self.put(name, bytes, mode, Durable::Later)?;
         self.pending().insert(name.to_owned());
         Ok(())
     }
@@ -131,7 +134,7 @@ impl RunDir {
         Ok(())
     }
 
-    fn sync_file(&self, name: &str) -> Result<(), StoreError> {
+    pub(super) fn sync_file(&self, name: &str) -> Result<(), StoreError> {
         let entry = self.entry(name, Missing::Error)?;
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         retry(|| rustix::fs::openat(entry.directory(), entry.name, flags, Mode::empty()))

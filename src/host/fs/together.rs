@@ -8,8 +8,9 @@ use rustix::io::Errno;
 use rustix::process::geteuid;
 
 use super::descriptor::sync_directory;
-use super::rundir::{Missing, RunDir};
+use super::rundir::{Missing, OWNER, RunDir};
 use super::{Destination, Disk, Rights, StoreError, failed, retry};
+use crate::host::parallel;
 use crate::host::removable::Medium;
 
 /// Holds the files until all of them are written.
@@ -76,18 +77,27 @@ pub fn complete_together(directory: &Path) -> Result<(), StoreError> {
 impl RunDir {
     fn write_new(&self, files: &[NewFile], readers: Readers) -> Result<(), StoreError> {
         let stage = self.make_stage()?;
+        let mode = match readers {
+            Readers::All => OWNER | Mode::RGRP | Mode::ROTH,
+            Readers::Owner | Readers::OwnerAlone => OWNER,
+        };
         let mut moved = Vec::new();
         let mut write = || {
             for (name, bytes) in files {
-                match readers {
-                    Readers::All => stage.publish(name, bytes)?,
-                    Readers::Owner | Readers::OwnerAlone => stage.write_unsynced(name, bytes)?,
-                }
+                stage.put_unsynced(name, bytes, mode)?;
             }
-            stage.sync()?;
-            let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
-            stage.write(LIST, names.join("\n").as_bytes())?;
-            self.put_in_place(&stage, &mut moved)?;
+            // One rename needs no list.
+            if let [(name, _)] = files {
+                stage.sync_file(name)?;
+                self.take(&stage, name)?;
+                moved.push((*name).to_owned());
+            } else {
+                let (staged, found) = parallel::both(|| stage.sync(), || self.sync_names());
+                staged.and(found)?;
+                let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
+                stage.write(LIST, names.join("\n").as_bytes())?;
+                self.put_in_place(&stage, &mut moved)?;
+            }
             self.remove_empty(STAGE)
         };
         let written = write();
@@ -109,7 +119,7 @@ impl RunDir {
         // Fails if another process has made it since `complete`.
         retry(|| rustix::fs::mkdirat(&own, STAGE, Mode::RWXU))
             .map_err(failed!(MakeDirectory, path))?;
-        let opened = sync_directory(own.as_fd(), &path).and_then(|()| self.open_stage(path));
+        let opened = self.open_stage(path);
         if opened.is_err() {
             self.remove_empty(STAGE)?;
         }
@@ -144,12 +154,11 @@ impl RunDir {
         let own = self.open_directory("").map_err(failed!(Open, path))?;
         let stat = rustix::fs::fstat(&own).map_err(failed!(Open, path))?;
         let writer = Rights::writer(own.as_fd(), &stat, geteuid().as_raw());
+        if !self.exists(STAGE)? {
+            return Ok(());
+        }
         if writer != Rights::Own {
-            return if self.exists(STAGE)? {
-                Err(StoreError::Exists { path })
-            } else {
-                Ok(())
-            };
+            return Err(StoreError::Exists { path });
         }
         if let Some(stage) = self.inside(STAGE)? {
             let list = stage.read(LIST)?.unwrap_or_default();
@@ -171,12 +180,15 @@ impl RunDir {
             }
         }
         if !list.is_empty() {
-            let directory = self
-                .open_directory("")
-                .map_err(failed!(Sync, self.path()))?;
-            sync_directory(directory.as_fd(), &self.path())?;
+            self.sync_names()?;
         }
         stage.remove_file(LIST)
+    }
+
+    fn sync_names(&self) -> Result<(), StoreError> {
+        let directory = self.open_directory("");
+        let directory = directory.map_err(failed!(Sync, self.path()))?;
+        sync_directory(directory.as_fd(), &self.path())
     }
 
     /// Moves a file out of `stage`. Fails if another process has made a file with this name: its content could be anything.
