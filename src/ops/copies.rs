@@ -324,8 +324,6 @@ fn failed(path: &Path, source: CopyError) -> RescueError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ops::target::{Choice, ProfileChoice};
-    use crate::pki::utc::Utc;
 
     #[test]
     fn a_file_that_changes_its_size_adds_nothing_to_the_archive() {
@@ -350,15 +348,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let (at, files) = (root.path().join("db"), [PathBuf::from("/db")]);
         std::fs::write(&at, "page").unwrap();
-        let choice = Choice {
-            root: root.path().into(),
-            cluster: None,
-            profile: Some(ProfileChoice::Named("kubeadm".to_owned())),
-            system: Utc::from_unix(0),
-            stated: None,
-            state_dir: "state".into(),
-        };
-        let target = Target::open(&choice).unwrap();
+        let target = Target::of_kubeadm(root.path());
         pack(&target, &files, &mut io::sink()).unwrap();
         let mut itself = File::options().append(true).open(at).unwrap();
         let packed = pack(&target, &files, &mut itself);

@@ -430,6 +430,22 @@ pub fn named(choice: &ProfileChoice) -> Result<Profile, TargetError> {
 }
 
 #[cfg(test)]
+impl Target {
+    /// The files below a directory, in kubeadm's layout.
+    pub fn of_kubeadm(root: &Path) -> Self {
+        let choice = Choice {
+            root: root.into(),
+            cluster: None,
+            profile: Some(ProfileChoice::Named("kubeadm".to_owned())),
+            system: Utc::from_unix(0),
+            stated: None,
+            state_dir: "state".into(),
+        };
+        Self::open(&choice).unwrap()
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use std::fs;
 
@@ -447,15 +463,7 @@ mod tests {
         )
         .unwrap();
         std::os::unix::fs::chown(&config, Some(1000), None).unwrap();
-        let choice = Choice {
-            root: root.path().into(),
-            cluster: None,
-            profile: Some(ProfileChoice::Named("kubeadm".to_owned())),
-            system: Utc::from_unix(0),
-            stated: None,
-            state_dir: "state".into(),
-        };
-        let target = Target::open(&choice).unwrap();
+        let target = Target::of_kubeadm(root.path());
         fs::write(&config, "a: b\n").unwrap();
         let seen = target.observe(false, Depth::Files).unwrap();
         assert_eq!(finding::changeable(&seen).len(), 1);

@@ -342,9 +342,7 @@ fn refuse_choice_of_others(
     credential: &CredentialState,
     inventory: &Inventory,
 ) -> Result<(), Finding> {
-    let first = credential.shares.as_ref().unwrap_or(&credential.id);
-    let all = inventory.credentials.iter();
-    let mut of_file = all.filter(|one| one.shares.as_ref().unwrap_or(&one.id) == first);
+    let mut of_file = inventory.sharing(credential);
     let (why, hint) = match of_file.find_map(|one| one.chosen.as_ref()) {
         None => return Ok(()),
         Some(Chosen::Configuration(file)) => (

@@ -81,8 +81,8 @@ fn age_and_rescue_kit_decrypt_a_copy_for_each_kind_of_key() {
         node.run(&restore)
             .exits(5)
             .says("only the copied files say");
-        let digest = other("sha256sum", &[&copy], &aside).stdout;
-        node.run(&[&restore[..], &["--sha256", &digest[..64]]].concat())
+        let digest = crate::harness::digest_of(&copy);
+        node.run(&[&restore[..], &["--sha256", &digest]].concat())
             .exits(0);
         assert!(node.path("/etc/kubernetes/pki/ca.key").exists());
     }

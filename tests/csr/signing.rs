@@ -717,14 +717,8 @@ fn the_clusters_ca_signs_for_no_etcd_on_a_worker() {
 #[test]
 fn only_a_folder_with_the_given_digest_is_signed() {
     let trip = Trip::generated("p256");
-    let digest = |trip: &Trip| {
-        let manifest = trip.on_stick("manifest.json");
-        let words = [manifest.to_str().unwrap()];
-        let said = crate::harness::other("sha256sum", &words, trip.desk.path())
-            .exits(0)
-            .stdout;
-        said.split(' ').next().unwrap().to_owned()
-    };
+    let digest =
+        |trip: &Trip| crate::harness::digest_of(trip.on_stick("manifest.json").to_str().unwrap());
     let right = digest(&trip);
     let words = ["--only", "apiserver", "--sha256", &right];
     trip.sign("ca", &words).exits(0);

@@ -283,17 +283,21 @@ impl Disk {
         Ok(0)
     }
 
+    /// The accounts in `/etc/passwd`.
+    pub fn accounts(&self) -> Result<Vec<passwd::Account>, StoreError> {
+        Ok(match self.read(&Place::File("/etc/passwd".into()))? {
+            Observed::Present((_, Blob::File(text))) => passwd::accounts(&text),
+            _ => Vec::new(),
+        })
+    }
+
     /// As [`Disk::rights_at`], with the user's own group: he need not be in that of his home.
     pub fn rights_to_write(&self, path: &Path, trusted: u32) -> Result<Rights, StoreError> {
         let (uid, of_file) = match self.rights_at(path, trusted)? {
             Rights::User { uid, gid } if uid != NOBODY => (uid, gid),
             other => return Ok(other),
         };
-        let accounts = match self.read(&Place::File("/etc/passwd".into()))? {
-            Observed::Present((_, Blob::File(text))) => passwd::accounts(&text),
-            _ => Vec::new(),
-        };
-        let gid = match accounts.iter().find(|account| account.uid == uid) {
+        let gid = match self.accounts()?.iter().find(|account| account.uid == uid) {
             Some(account) => account.gid,
             // The user of a directory service.
             None if of_file >= FIRST_USER || of_file == uid => of_file,

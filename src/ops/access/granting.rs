@@ -7,8 +7,7 @@ use crate::apply::run_dir::{self, Run};
 use crate::host::fs::rights::{FIRST_USER, NOBODY};
 use crate::host::fs::{Disk, Rights, RunDir, StoreError};
 use crate::node::inventory::Inventory;
-use crate::node::location::{Blob, Observed, Place};
-use crate::node::passwd::{self, Account};
+use crate::node::passwd::Account;
 use crate::ops::failure::{AccessError, RescueError};
 use crate::ops::preparation;
 use crate::ops::run_options::RunOptions;
@@ -93,15 +92,11 @@ fn rights_beside(path: &Path) -> Result<Rights, StoreError> {
 }
 
 fn is_in_a_home(path: &Path) -> Result<bool, StoreError> {
-    let host = Disk::open(Path::new("/"))?;
-    let users = Place::File("/etc/passwd".into());
-    let Observed::Present((_, Blob::File(users))) = host.read(&users)? else {
-        return Ok(false);
-    };
+    let accounts = Disk::open(Path::new("/"))?.accounts()?;
     let at = std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf());
     // Those of the system have homes such as `/dev` and `/var/spool`.
     let is_of_person = |account: &Account| account.uid == 0 || account.uid >= FIRST_USER;
-    let mut accounts = passwd::accounts(&users).into_iter().filter(is_of_person);
+    let mut accounts = accounts.into_iter().filter(is_of_person);
     let goes_up = at
         .components()
         .any(|part| part == std::path::Component::ParentDir);

@@ -12,7 +12,7 @@ use crate::host::kube::KubeError;
 use crate::host::parallel;
 use crate::node::inventory::Inventory;
 use crate::node::location::{Blob, Kind, Observed, Place};
-use crate::node::passwd::{self, Account};
+use crate::node::passwd::Account;
 use crate::observe::Depth;
 use crate::observe::clients::{Access, ClientError, Login, with_causes};
 use crate::ops::runs;
@@ -93,19 +93,10 @@ pub(super) fn kubeconfig_paths(
             search.start(&directory)?;
         }
     }
-    for Account { home, .. } in accounts(target)? {
+    for Account { home, .. } in target.disk.accounts()? {
         search.start(&home.join(".kube"))?;
     }
     Ok(search.found)
-}
-
-/// The accounts in the node's `/etc/passwd`.
-pub(super) fn accounts(target: &Target) -> Result<Vec<Account>, StoreError> {
-    let at = Place::File("/etc/passwd".into());
-    Ok(match target.disk.read(&at)? {
-        Observed::Present((_, Blob::File(text))) => passwd::accounts(&text),
-        _ => Vec::new(),
-    })
 }
 
 struct Search<'a> {

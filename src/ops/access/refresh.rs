@@ -14,7 +14,7 @@ use crate::node::location::{Blob, Meta, Observed, Place, Version};
 use crate::observe::clients::{ClientError, Login, with_causes};
 use crate::observe::{self, Depth};
 use crate::ops::access::granting;
-use crate::ops::access::kubeconfigs::{self, trusted};
+use crate::ops::access::kubeconfigs::trusted;
 use crate::ops::access::user::MASTERS;
 use crate::ops::failure::{AccessError, RescueError};
 use crate::ops::rescue;
@@ -162,7 +162,7 @@ pub(super) fn admin_kubeconfig(
 
 /// The home directories of root and of `users`, without duplicates.
 fn homes(target: &Target, users: &[String]) -> Result<Vec<(String, PathBuf)>, AccessError> {
-    let accounts = kubeconfigs::accounts(target)?;
+    let accounts = target.disk.accounts()?;
     let mut homes = vec![("root".to_owned(), PathBuf::from("/root"))];
     for user in users {
         let known = accounts.iter().find(|account| account.name == *user);
@@ -316,7 +316,7 @@ fn replace_copy(target: &Target, due: &Due, trusted: u32) -> Result<PathBuf, Sto
     rights.act(|| swap_copy(target, due, meta))?
 }
 
-/// Owner, `SELinux` label and mode stay, except that only the owner can still read it.
+/// Owner, `SELinux` label and mode stay, except that only the owner can still read it. The group is that of `meta`.
 fn swap_copy(target: &Target, due: &Due, mut meta: Meta) -> Result<PathBuf, StoreError> {
     // Always the same name, so that the next refresh removes what an interrupted one left.
     let temp = ".rescue-kit-refresh";
