@@ -2,7 +2,7 @@
 
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::node::inventory::Inventory;
-use crate::node::live_state::{CheckKind, Member, Outcome};
+use crate::node::live_state::{Check, CheckKind, Member, Outcome};
 use crate::node::profile::{Profile, Role};
 
 /// A voting member of etcd that does not answer, while this node's member works.
@@ -10,15 +10,24 @@ pub fn missed_voter<'a>(inventory: &'a Inventory, profile: &Profile) -> Option<&
     let live = inventory.live.as_ref()?;
     let mut voters = live.silent_peers().filter(|member| !member.is_learner);
     let missed = voters.find(|member| matches!(member.state, Outcome::Fail(_)))?;
-    let mut health = live.health.iter();
-    let is_healthy = health
-        .any(|check| check.kind == CheckKind::Health && check.subject == "etcd" && check.passed());
-    (is_healthy || may_vote(inventory, profile)).then_some(missed)
+    (is_healthy(&live.health) || may_vote(inventory, profile)).then_some(missed)
+}
+
+/// Whether etcd reported that it is healthy, which needs a quorum.
+pub fn is_healthy(checks: &[Check]) -> bool {
+    let mut checks = checks.iter();
+    checks.any(|check| check.kind == CheckKind::Health && check.subject == "etcd" && check.passed())
+}
+
+/// Whether this node's member must not be restarted although it does not show its new certificate. A user can fill its port with idle
+/// connections; a restart would then end those of the API server, too.
+pub fn must_keep_running(inventory: &Inventory, profile: &Profile, is_stalled: bool) -> bool {
+    is_stalled && may_vote(inventory, profile) || missed_voter(inventory, profile).is_some()
 }
 
 /// Whether this node's member runs with valid certificates. Silent ports, also those of other members, say nothing against it: any user can
 /// fill them with idle connections.
-pub fn may_vote(inventory: &Inventory, profile: &Profile) -> bool {
+fn may_vote(inventory: &Inventory, profile: &Profile) -> bool {
     let (Some(live), Some(etcd)) = (&inventory.live, profile.with_role(Role::Etcd)) else {
         return false;
     };

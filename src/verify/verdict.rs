@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{self, Code, Finding, Severity};
+use crate::diagnose::quorum;
 use crate::diagnose::remedy::Remedy;
 use crate::node::facts::UNUSABLE;
 use crate::node::inventory::{AuthorityState, Inventory, Scope};
@@ -36,6 +37,29 @@ pub struct Verdict {
     pub achieved: bool,
     /// The first cause comes first.
     pub reasons: Vec<Reason>,
+}
+
+impl Verdict {
+    /// Adds that etcd has no quorum, if it had one `before` the run. The checks that need it are then no longer excused: the next node must
+    /// not begin.
+    #[must_use]
+    pub fn since(mut self, before: &[Check]) -> Self {
+        if self.scope != Scope::Local || !quorum::is_healthy(before) {
+            return self;
+        }
+        self.reasons.push(Reason {
+            concern: Concern::Node,
+            subject: "etcd".to_owned(),
+            text: "etcd had a quorum before the run, but too few members answer now".to_owned(),
+            remedy: "look at the other members, and at who fills their ports: ss -tnp; then: rescue-kit verify".into(),
+        });
+        self.reasons.sort_by_key(|reason| reason.concern);
+        Self {
+            word: Word::DoesNotWork,
+            achieved: false,
+            ..self
+        }
+    }
 }
 
 /// Why a node does not work, or what is left on one that does.

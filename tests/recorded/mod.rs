@@ -28,7 +28,7 @@ use crate::cli::config;
 use crate::cli::parsers;
 use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{self, Finding};
-use crate::diagnose::listing;
+use crate::diagnose::{listing, quorum};
 use crate::node::inventory::Inventory;
 use crate::node::live_state::{Member, Outcome};
 use crate::node::profile::Profile;
@@ -140,6 +140,30 @@ fn a_stalled_client_port_does_not_allow_a_restart_that_costs_the_quorum() {
         let policy = policy("--restart always --all", &profile);
         let planned = plan::plan(&inventory, &profile, &policy);
         assert_eq!(planned.is_ok(), is_planned, "{name}: {planned:?}");
+    }
+}
+
+#[test]
+fn a_sound_etcd_is_not_restarted_because_its_port_is_stalled() {
+    for (name, is_stalled, stays) in [
+        ("live-due", true, true),
+        ("live-due", false, false),
+        ("live-etcd-expired", true, false),
+    ] {
+        let inventory = recorded(name);
+        let seen = quorum::must_keep_running(&inventory, &profile(&inventory), is_stalled);
+        assert_eq!(seen, stays, "{name}, stalled: {is_stalled}");
+    }
+}
+
+#[test]
+fn a_quorum_that_is_lost_during_a_run_is_no_success() {
+    let after = recorded("live-due");
+    let local = verify::verify(&after).local();
+    for (name, achieved) in [("live-due", false), ("live-etcd-expired", true)] {
+        let before = recorded(name).live.unwrap().health;
+        let verdict = judge(&local, &after, &profile(&after), None).since(&before);
+        assert_eq!(verdict.achieved, achieved, "{name}: {verdict:?}");
     }
 }
 

@@ -82,11 +82,20 @@ impl GateError {
         }
     }
 
+    /// What the component did not do in time. One whose port is stalled may have run all the time.
+    pub(super) fn missed(&self) -> &'static str {
+        match self {
+            Self::Stalled(_) => "show its certificate",
+            _ => "come back",
+        }
+    }
+
     /// What the operator can do about it; empty if the message says all.
     pub fn hint(&self) -> String {
         match self {
             Self::Exits { reason, .. } => runbook::explanation(reason).unwrap_or_default(),
             Self::Refused { hint, .. } => hint.clone(),
+            Self::Stalled(_) => "see whether a program fills that port: ss -tnp".to_owned(),
             _ => String::new(),
         }
     }

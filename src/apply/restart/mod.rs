@@ -50,7 +50,7 @@ pub enum ConvergeError {
     #[error("stopped by signal {0}")]
     Interrupted(i32),
     /// The component did not pass its checks in time.
-    #[error("{who} did not come back within {within} s: {}", with_causes(.why))]
+    #[error("{who} did not {} within {within} s: {}", .why.missed(), with_causes(.why))]
     Unproved {
         who: String,
         /// How many seconds it had.

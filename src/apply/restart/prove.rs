@@ -68,8 +68,7 @@ impl ProcessController<'_> {
         Ok(done)
     }
 
-    /// Whether to restart a component that does not serve its files. A user can fill etcd's port with idle connections; a restart would
-    /// then end those of the API server, too.
+    /// Whether to restart a component that does not serve its files.
     fn needs_restart(&self, consumer: &Consumer, stopped: &Stopped) -> bool {
         let is_stalled = matches!(
             stopped,
@@ -77,9 +76,9 @@ impl ProcessController<'_> {
                 why: GateError::Stalled(_),
                 ..
             }
-        ) && consumer.role == Some(Role::Etcd)
-            && quorum::may_vote(self.inventory, self.profile);
-        !is_stalled && !self.holds_quorum(consumer)
+        );
+        consumer.role != Some(Role::Etcd)
+            || !quorum::must_keep_running(self.inventory, self.profile, is_stalled)
     }
 
     /// Whether this is a working member of etcd while another one is down. The plan would have refused to restart it.
