@@ -182,7 +182,7 @@ fn restore(
             &target, &inventory, &backup, file, origin,
         )?);
         if approval.sha256.is_none() {
-            let undone = restore::undone_rotation(&target, &inventory, &backup, file)?;
+            let undone = restore::undone_rotation(&target, &inventory, &backup)?;
             refuse_former_key(archive, undone)?;
         }
         if !context.json() && !context.global.quiet {

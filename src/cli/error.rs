@@ -364,6 +364,12 @@ impl EndsProgram for RescueError {
                 "everything but that file is as it was; find the program that writes it, then run again",
             ),
             Self::Stale(_) => Ending::refused("make a new plan: rescue-kit plan --out FILE"),
+            Self::OtherDigest { .. } => Ending::refused(
+                "compare what you typed; if that is right, the file is damaged, changed or another one: use another copy",
+            ),
+            Self::Pruned { .. } => {
+                Ending::refused("restore a backup instead: rescue-kit backup list")
+            },
             Self::OtherBackup(_) => Ending::refused("choose another one: rescue-kit backup list"),
             Self::Stopped { signal, .. } => {
                 Ending::unchanged(Exit::Signal(*signal), "everything is as it was; run again")

@@ -94,6 +94,12 @@ pub enum RescueError {
     /// A backup is not there, or not one of this node.
     #[error("{0}")]
     OtherBackup(String),
+    /// A plan or backup is not the one that the operator means.
+    #[error("{path} does not have the digest that you typed; nothing was changed")]
+    OtherDigest { path: String },
+    /// `runs prune` deleted the old files of a finished run.
+    #[error("the run {run} cannot be rolled back: its old files were pruned")]
+    Pruned { run: String },
     /// The process received a signal before the first change.
     #[error("the run {run} was stopped by signal {signal} before it changed anything")]
     Stopped { run: String, signal: i32 },
@@ -111,7 +117,7 @@ pub enum RescueError {
     #[error("{path} is not approved; nothing was changed")]
     Unapproved { path: String, source: ApprovalError },
     /// This node did not make the plan or backup, so its content may come from anybody.
-    #[error("{path} is not a {} that this node made; nothing was changed", kind.noun())]
+    #[error("{path} is not a {} that this node made, or was changed since; nothing was changed", kind.noun())]
     Unknown { kind: Kind, path: String },
     /// A signature is required, but `<path>.sig` does not exist.
     #[error("{path} is not signed; nothing was changed")]

@@ -142,7 +142,7 @@ pub fn accept(
     let (path, digest) = (path.display().to_string(), Digest::of(content));
     // The operator means another one, although this node may have made it, or somebody signed it.
     if approval.typed.is_some_and(|typed| typed != digest) {
-        return Err(RescueError::Unknown { kind, path });
+        return Err(RescueError::OtherDigest { path });
     }
     if let Some(Signed { allowed, signature }) = &approval.signed {
         let Some(signature) = signature else {
@@ -159,41 +159,49 @@ pub fn accept(
     }
 }
 
-/// Refuses CA certificates for a plan whose dates or extensions were changed after they were signed. The issuer of an intermediate CA may
-/// not be known here.
+/// Refuses CA certificates for a plan whose dates or extensions were changed after they were signed, or may have been.
 pub fn refuse_changed_authorities(
     inventory: &Inventory,
     policy: &Policy,
 ) -> Result<(), RescueError> {
-    let is_changed = |authority: &AuthorityState, new: &Cert| {
-        let mut known = authority.chain.present().into_iter().flatten();
-        let issuer = if new.self_issued() {
-            Some(new)
-        } else {
-            known.find(|ca| ca.subject == new.issuer)
+    let refusals = inventory.authorities.iter().filter_map(|authority| {
+        let (id, given) = (&authority.id, policy.given.get(&authority.id)?);
+        let new = given.chain.first()?;
+        let (why, hint) = match issuer(authority, &given.chain) {
+            Some(issuer) if crypto::verify(new, issuer).is_err() => (
+                "was changed after it was signed",
+                "copy it again: rescue-kit ca export --out DIR".to_owned(),
+            ),
+            None if given.is_changeable && authority.cert().is_some_and(|old| old != new) => (
+                "cannot be checked without its issuer, and others can change its file",
+                format!("append the issuer's certificate to {id}.crt; or copy the file to a directory of root's, and compare its fingerprint with the original"),
+            ),
+            _ => return None,
         };
-        issuer.is_some_and(|issuer| crypto::verify(new, issuer).is_err())
-    };
-    let given = inventory.authorities.iter().filter_map(|authority| {
-        let new = policy.given.get(&authority.id)?.chain.first()?;
-        is_changed(authority, new).then_some(authority)
-    });
-    let refusals = given.map(|authority| Finding {
-        code: Code::CaUnusable,
-        severity: Severity::Critical,
-        subject: authority.id.clone(),
-        text: format!(
-            "the given certificate of CA {} was changed after it was signed",
-            authority.id
-        ),
-        remedy: "copy it again: rescue-kit ca export --out DIR"
-            .to_owned()
-            .into(),
+        Some(Finding {
+            code: Code::CaUnusable,
+            severity: Severity::Critical,
+            subject: id.clone(),
+            text: format!("the given certificate of CA {id} {why}"),
+            remedy: hint.into(),
+        })
     });
     match refusals.collect::<Vec<Finding>>() {
         refusals if refusals.is_empty() => Ok(()),
         refusals => Err(RescueError::Refused(refusals)),
     }
+}
+
+/// The issuer of the first certificate of a given chain. One from the chain counts only if it signed the installed certificate, too.
+fn issuer<'a>(authority: &'a AuthorityState, given: &'a [Cert]) -> Option<&'a Cert> {
+    let (new, above) = given.split_first()?;
+    if new.self_issued() {
+        return Some(new);
+    }
+    let old = authority.cert()?;
+    let above = above.iter().filter(|ca| crypto::verify(old, ca).is_ok());
+    let known = authority.chain.present().into_iter().flatten();
+    known.chain(above).find(|ca| ca.subject == new.issuer)
 }
 
 fn digests(target: &Target) -> PathBuf {

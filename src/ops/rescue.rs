@@ -171,7 +171,10 @@ pub fn plan(target: &Target, policy: &Policy) -> Result<(Inventory, Plan), Rescu
     if rotation.is_some_and(asks_copies) {
         add_copies(target, &mut inventory);
     }
-    if rotation.is_some_and(|rotation| rotation.phase == Phase::Trust) {
+    // During a rotation, the inventory has them already.
+    let is_beginning =
+        |rotation: &Rotation| rotation.phase == Phase::Trust && !inventory.may_be_rotating();
+    if rotation.is_some_and(is_beginning) {
         inventory.add_rotations(&runs::rotations(target));
     }
     origin::refuse_changed_authorities(&inventory, policy)?;
@@ -505,9 +508,15 @@ fn refuse_irreversible(target: &Target, run: &Run, name: &str) -> Result<(), Res
 }
 
 fn refuse_lost_undo(run: &Run, name: &str) -> Result<(), RescueError> {
-    apply::lost_undo(run)?.map_or(Ok(()), |what| {
-        let run = name.to_owned();
-        Err(RescueError::Lost { run, what })
+    let Some(what) = apply::lost_undo(run)? else {
+        return Ok(());
+    };
+    let is_pruned = journal::end(run.records()) == Some(RunEnd::Done) && !run.dir.exists("undo")?;
+    let run = name.to_owned();
+    Err(if is_pruned {
+        RescueError::Pruned { run }
+    } else {
+        RescueError::Lost { run, what }
     })
 }
 

@@ -339,22 +339,12 @@ fn misnamed(path: &str, made: Utc) -> Option<&'static str> {
     }
 }
 
-/// The id of a CA or key pair whose rotation a backup from outside of the state directory would undo. The former key may have leaked.
+/// The id of a CA or key pair whose rotation a backup would undo. The former key may have leaked.
 pub fn undone_rotation(
     target: &Target,
     inventory: &Inventory,
     backup: &Backup,
-    path: &Path,
 ) -> Result<Option<String>, RescueError> {
-    let state = &target.look.state_dir;
-    if path.starts_with(
-        target
-            .state
-            .root()
-            .join(state.strip_prefix("/").unwrap_or(state)),
-    ) {
-        return Ok(None);
-    }
     // The node may still trust the former key, or have lost the files that would tell.
     let rotated = runs::run_names(target)?.iter().find_map(|name| {
         let run = runs::open_run(target, name).ok()?;

@@ -213,7 +213,7 @@ pub fn word(text: &str) -> String {
     const LONGEST: usize = 100;
     let shown: String = text.chars().take(LONGEST).collect();
     let rest = if shown.len() < text.len() { "..." } else { "" };
-    visible(&shown).replace(char::is_whitespace, "\u{fffd}") + rest
+    printable(&shown).replace(char::is_whitespace, "\u{fffd}") + rest
 }
 
 /// Why a file is not the expected JSON. The parser quotes values of any length, which could be sentences.

@@ -157,6 +157,9 @@ pub struct Given {
     /// The file of its private key, an absolute path below the root; `None` keeps the installed key.
     #[serde(skip)]
     pub key: Option<PathBuf>,
+    /// Whether others can change the file, as on a stick.
+    #[serde(skip)]
+    pub is_changeable: bool,
 }
 
 /// Which CAs get a new validity. Their keys and names stay.

@@ -70,7 +70,7 @@ fn an_edited_plan_is_applied_only_with_its_digest() {
     let apply = ["apply", plan.to_str().unwrap(), "--yes"];
     node.run(&apply)
         .exits(5)
-        .says("is not a plan that this node made; nothing was changed")
+        .says("is not a plan that this node made, or was changed since")
         .says(&format!(
             "rescue-kit apply {} --sha256 DIGEST",
             plan.display()
@@ -200,6 +200,11 @@ fn a_signed_backup_is_restored_on_a_node_that_did_not_make_it() {
         .exits(5)
         .says("the backup is from cp1, not from this node, cp2");
     node.write(flags, own);
+    // Another machine can have the same name.
+    Node::real("masters", "expired")
+        .run(&signed)
+        .exits(5)
+        .says("the backup is from cp1, not from this node");
     node.run(&signed).exits(0);
     assert_ne!(node.read("/etc/kubernetes/admin.conf"), b"lost");
 }

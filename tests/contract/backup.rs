@@ -398,7 +398,7 @@ fn a_typed_digest_means_one_backup() {
     ];
     node.run(&words)
         .exits(5)
-        .says("is not a backup that this node made");
+        .says("does not have the digest that you typed");
 }
 
 #[test]

@@ -80,6 +80,8 @@ fn a_backup_on_a_stick_undoes_a_rotation_only_with_its_digest() {
             for phase in trust sign drop; do rk {what} rotate $phase --from new --yes
                 refused 'would undo the rotation' backup restore $old --yes
             done
+            cp $old root/var/lib/rescue-kit
+            refused 'would undo the rotation' backup restore "$PWD"/root/var/lib/rescue-kit/backup-* --yes
             cp $old ~/newest.tar.gz; rm "$pki/ca.crt" "$pki/sa.pub"
             refused 'would undo the rotation' backup restore ~/newest.tar.gz --yes
             rk backup restore $old --yes --sha256 "$(sha256sum <$old | cut -c -64)""#
@@ -444,7 +446,10 @@ fn requests_on_a_stick_are_signed_only_with_their_digest() {
         refused 'somebody may have added a request' "$@"; [ ! -e stick/cp1/admin.conf.crt ]
         mkdir -p all/cp1; mount --bind stick/cp1 all/cp1
         refused 'somebody may have added' csr sign all --node cp1 --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
-        rk "$@" --check; rk "$@" --without-digest; rk "$@" --sha256 $digest"#;
+        rk "$@" --check; rk "$@" --without-digest; rk "$@" --sha256 $digest
+        rk csr generate --all --out - >stick/text
+        set -- csr sign - --node cp1 --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+        refused 'somebody may have added' "$@" <stick/text; rk "$@" --without-digest <stick/text"#;
     with_stick("ext4", script);
 }
 
@@ -456,7 +461,10 @@ fn a_dropped_key_is_not_trusted_again() {
                 for phase in trust sign drop; do rk $what rotate $phase --from $from --yes; done
             done
             refused 'that this node has dropped' $what rotate trust --from first --yes
-        done";
+        done
+        mkdir third; openssl req -x509 -newkey ed25519 -nodes -subj /CN=third -keyout third/ca.key -out third/ca.crt -CA first/ca.crt -CAkey first/ca.key
+        cat first/ca.crt >>third/ca.crt
+        refused 'dropped .*leave the issuers out' ca rotate trust --from third --yes";
     with_stick("ext4", script);
 }
 
@@ -495,7 +503,23 @@ fn no_ca_follows_a_root() {
 #[test]
 fn a_pruned_run_is_not_begun_to_be_undone() {
     let script = r"rk run --all --yes; first=$(ls root/var/lib/rescue-kit/runs); rk runs prune --keep 0; rk run --all --yes
-        for flags in --yes '--overwrite --check' '--overwrite --yes'; do refused 'undo/' rollback $first $flags; done
+        for flags in --yes '--overwrite --check' '--overwrite --yes'; do refused 'were pruned .*hint: restore a backup' rollback $first $flags; done
         rk run --all --yes";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn an_intermediate_ca_on_a_stick_needs_the_issuer_of_the_installed_one() {
+    let script = r#"for name in root forger; do
+            openssl req -x509 -newkey ed25519 -nodes -subj /CN=company -days 9000 -keyout $name.key -out $name.crt
+        done
+        cp "$pki/ca.crt" own.crt; issue() { openssl x509 -in own.crt -CA $1.crt -CAkey $1.key -days $2; }
+        issue root 1000 >"$pki/ca.crt"
+        set -- plan --ca-from stick --only ca
+        issue forger 3000 | cat - forger.crt >stick/ca.crt; refused 'cannot be checked without its issuer' "$@"
+        issue forger 3000 | cat - root.crt >stick/ca.crt; refused 'was changed after it was signed' "$@"
+        issue root 3000 >stick/ca.crt; refused 'cannot be checked without its issuer' "$@"
+        cp stick/ca.crt home; rk run --ca-from home --only ca --check
+        cat root.crt >>stick/ca.crt; rk run --ca-from stick --only ca --yes; cmp home/ca.crt "$pki/ca.crt""#;
     with_stick("ext4", script);
 }

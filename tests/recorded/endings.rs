@@ -55,6 +55,8 @@ fn reached_by(error: &RescueError) -> Option<&'static str> {
         RescueError::Overtaken { .. } => "a_resumed_run_that_replaced_nothing_is_begun_again",
         RescueError::Stale(_) => "a_plan_changes_the_node_only_once",
         RescueError::OtherBackup(_) => "an_older_backup_under_a_newer_name_is_refused",
+        RescueError::OtherDigest { .. } => "a_typed_digest_means_one_backup",
+        RescueError::Pruned { .. } => "a_pruned_run_is_not_begun_to_be_undone",
         RescueError::Stopped { .. } => "every_signal_stops_a_run_before_its_first_change",
         RescueError::Store(_) => "a_read_only_directory_is_refused_before_any_change",
         RescueError::Stuck { .. } => "a_rollback_that_fails_twice_names_the_next_command",
@@ -192,6 +194,8 @@ fn errors() -> Vec<RescueError> {
             kind: Kind::Plan,
             path: plan(),
         },
+        RescueError::OtherDigest { path: plan() },
+        RescueError::Pruned { run: run() },
         RescueError::Unproved {
             run: run(),
             why: "scheduler.conf was not signed by this node's CA".to_owned(),

@@ -254,7 +254,14 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
             let text = format!("{} {error}", path.display());
             Failure::new(Exit::Refused, text, "rescue-kit ca export --out DIR")
         })?;
-        given.insert(id.clone(), Given { chain, key: None });
+        given.insert(
+            id.clone(),
+            Given {
+                chain,
+                key: None,
+                is_changeable: refuse_changeable(&path).is_err(),
+            },
+        );
     }
     if given.is_empty() {
         let ids: Vec<String> = profile

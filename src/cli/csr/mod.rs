@@ -4,6 +4,7 @@ mod key;
 mod pipe;
 
 use std::collections::BTreeMap;
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -21,6 +22,7 @@ use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::host::clock;
 use crate::host::fs::RunDir;
+use crate::host::removable::Medium;
 use crate::node::inventory::Inventory;
 use crate::node::profile::Profile;
 use crate::observe::Depth;
@@ -249,7 +251,7 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
     let max_validity = config::validity(&args.max_validity)?;
     let is_text = pipe::is_stdio(&args.folder);
     let asks = !context.global.check && !context.global.yes && context.can_ask();
-    if !is_text && !context.global.check {
+    if !context.global.check {
         refuse_unproved(args)?;
     }
     let input = is_text.then(|| pipe::requests(args)).transpose()?;
@@ -314,6 +316,17 @@ fn refuse_unproved(args: &Sign) -> Result<(), Failure> {
     if !args.sha256.is_empty() || args.without_digest {
         return Ok(());
     }
+    let refusal = |place: String| {
+        let text = format!("{place}, so somebody may have added a request of his own");
+        let hint = "type the digest that `csr generate` printed: --sha256 DIGEST; only if nobody else had the disk: --without-digest";
+        Err(Failure::new(Exit::Refused, text, hint))
+    };
+    if pipe::is_stdio(&args.folder) {
+        return match Medium::of(std::io::stdin().as_fd()) {
+            Some(_) => refusal("stdin is a file on a removable disk or a share".to_owned()),
+            None => Ok(()),
+        };
+    }
     // A stick can be mounted as the folder of one node.
     let device = |path: &Path| path.symlink_metadata().map(|meta| meta.dev()).ok();
     let names = RunDir::on_host(&args.folder)?.list("")?.into_iter();
@@ -324,9 +337,7 @@ fn refuse_unproved(args: &Sign) -> Result<(), Failure> {
         .chain([args.folder.clone()])
     {
         if let Some(place) = config::foreign(&folder)? {
-            let text = format!("{place}, so somebody may have added a request of his own");
-            let hint = "type the digest that `csr generate` printed: --sha256 DIGEST; only if nobody else had the disk: --without-digest";
-            return Err(Failure::new(Exit::Refused, text, hint));
+            return refusal(place);
         }
     }
     Ok(())

@@ -226,14 +226,22 @@ fn find_key(
         let public = key.and_then(|key| Signer::load(&key).ok());
         if public.is_some_and(|signer| signer.public_bits() == leaf.public_bits()) {
             let key = Some(pending.path.join(entry.key_file()));
-            return Ok(Ok(Given { chain: certs, key }));
+            return Ok(Ok(Given {
+                chain: certs,
+                key,
+                is_changeable: false,
+            }));
         }
     }
     let credential = inventory.credential(&entry.id);
     let in_place = credential.and_then(|credential| credential.key.present());
     if in_place.is_some_and(|key| key.public == leaf.key_digest()) {
         let key = None;
-        return Ok(Ok(Given { chain: certs, key }));
+        return Ok(Ok(Given {
+            chain: certs,
+            key,
+            is_changeable: false,
+        }));
     }
     let why = format!("{file} matches its request, but the key of the request is gone");
     let hint = "make a new request: rescue-kit csr generate --out DIR";

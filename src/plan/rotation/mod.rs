@@ -264,11 +264,17 @@ impl OnNode<'_> {
             let hint = "the same key with another certificate is a renewal: rescue-kit ca renew, or run --ca-from DIR";
             return refuse("has the same key as the new CA".to_owned(), hint);
         }
-        let key = new.key_digest();
-        if self.inventory.former_keys.contains(&key)
-            && !self.authority.trusted_keys().contains(&key)
-        {
+        let is_dropped = |cert: &Cert| {
+            let key = cert.key_digest();
+            self.inventory.former_keys.contains(&key)
+                && !self.authority.trusted_keys().contains(&key)
+        };
+        if is_dropped(new) {
             return refuse(DROPPED_KEY.0.to_owned(), DROPPED_KEY.1);
+        }
+        if successor.chain.iter().any(is_dropped) {
+            let hint = "leave the issuers out of the new CA's file";
+            return refuse(DROPPED_KEY.0.to_owned(), hint);
         }
         let is_its = |cert: &&&Cert| successor.chain.contains(**cert);
         let others = &self.generations.other;
