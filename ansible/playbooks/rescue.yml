@@ -61,11 +61,11 @@
   max_fail_percentage: 0
   module_defaults: *module_defaults
   tasks:
-    # All nodes need the same CA certificates, so only the first one renews them.
+    # All nodes need the same CA certificates, so only the first one that has a CA renews it.
     - name: Rescue
       rescue_kit.node.rescue_kit:
         command: run
-        flags: "{{ rescue_kit_all_flags | combine({'ca': 'keep', 'ca_from': '.'} if rescue_kit_cas else {}) }}"
+        flags: "{{ rescue_kit_all_flags | combine({'ca_from': '.'} if rescue_kit_cas else {}) }}"
         files: "{{ rescue_kit_cas }}"
       when: rescue_kit_plans is not defined
 
@@ -74,7 +74,7 @@
         command: ca export --out .
       register: rescue_kit_exported
       changed_when: false
-      when: rescue_kit_all_flags.ca | default('keep') == 'renew' and not rescue_kit_cas and not ansible_check_mode
+      when: rescue_kit_all_flags.ca | default('keep') == 'renew' and not ansible_check_mode
 
     - name: Apply the plan that a second person signed
       rescue_kit.node.rescue_kit:

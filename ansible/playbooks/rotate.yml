@@ -38,6 +38,14 @@
         binary: "{{ rescue_kit_binary | default('rescue-kit') }}"
       register: rescue_kit_state
 
+    - name: Require that only control planes get the new keys
+      ansible.builtin.assert:
+        that: rescue_kit_is_worker or rescue_kit_state.result.key_pairs | length > 0
+        fail_msg: >-
+          this host is no control plane, but would get all new keys: take it out of control_planes, and do each phase there by hand, with
+          the files of etcd-ca only
+        quiet: true
+
     - name: Create the new keys
       rescue_kit.node.rescue_kit:
         command: "{{ rescue_kit_rotate }} rotate begin --out {{ rescue_kit_new }}"

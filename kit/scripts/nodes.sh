@@ -41,7 +41,7 @@ on() {
 	shift
 	for word; do line="$line '$(printf %s "$word" | sed "s/'/'\\\\''/g")'"; done
 	{
-		{ ssh -o ServerAliveInterval=10 -o PreferredAuthentications=publickey "root@$host" "$line" 2>&1 >&3 3>&- && echo 0 >"$ended" || echo $? >"$ended"; } | plain "$host" >&2
+		{ ssh -ax -o ServerAliveInterval=10 -o PreferredAuthentications=publickey "root@$host" "$line" 2>&1 >&3 3>&- && echo 0 >"$ended" || echo $? >"$ended"; } | plain "$host" >&2
 	} 3>&1
 	return "$(cat "$ended")"
 }

@@ -11,6 +11,18 @@ COLLECTION = pathlib.Path(__file__).parents[2] / "ansible"
 REMEMBER = "[{hosts: all, gather_facts: false, tasks: [{set_fact: {rescue_kit_binary: /chosen, cacheable: true}}]}]"
 
 
+class Names(unittest.TestCase):
+    def test_a_node_does_not_choose_a_name_that_gets_the_tasks_of_another(self):
+        for name, refusal in (("cp1", "is in control_planes and in workers"), ("localhost", "give localhost another name")):
+            with self.subTest(name), tempfile.TemporaryDirectory() as home:
+                pathlib.Path(home, "hosts.ini").write_text(f"[control_planes]\ncp1\n[workers]\n{name}\n")
+                words = ["ansible-playbook", "-i", "hosts.ini", COLLECTION.resolve() / "playbooks/forget_facts.yml"]
+                settings = {"HOME": home, "LC_ALL": "C.UTF-8", "PATH": os.environ["PATH"]}
+                ran = subprocess.run(words, cwd=home, env=settings, input="", capture_output=True, text=True, check=False)
+                self.assertEqual(ran.returncode, 2, ran.stdout)
+                self.assertIn(refusal, ran.stdout)
+
+
 class CachedFacts(unittest.TestCase):
     def test_a_node_does_not_choose_the_file_that_it_gets(self):
         with tempfile.TemporaryDirectory() as home:

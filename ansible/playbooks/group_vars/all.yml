@@ -7,11 +7,11 @@ rescue_kit_who:
 rescue_kit_is_worker: "{{ inventory_hostname not in groups.control_planes }}"
 # This control plane signs the requests of workers, and keeps the new keys of a rotation until it ends.
 rescue_kit_first: "{{ rescue_kit_signer | default(groups.control_planes | reject('in', groups.given_up | default([])) | first) }}"
-# The CA certificates that the first control plane renewed, if `rescue_kit_flags` has `ca: renew`.
+# The CA certificates that control planes renewed, if `rescue_kit_flags` has `ca: renew`.
 rescue_kit_cas: >-
   {%- set found = namespace(files={}) -%}
   {%- for host in groups.control_planes if hostvars[host].rescue_kit_exported.files is defined -%}
-  {%- set found.files = hostvars[host].rescue_kit_exported.files -%}
+  {%- set found.files = found.files | combine(hostvars[host].rescue_kit_exported.files) -%}
   {%- endfor -%}
   {{ found.files }}
 # The plan of this host, below the directory in which Ansible was started.
