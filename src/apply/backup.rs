@@ -12,14 +12,14 @@ use zeroize::Zeroizing;
 use crate::host::archive::{self, ArchiveError};
 use crate::host::fs::{Disk, Rights, RunDir, StoreError};
 use crate::node::inventory::{Inventory, Node};
-use crate::node::kubeconfig::Kubeconfig;
+use crate::node::kubeconfig::{Kubeconfig, Material};
 use crate::node::location::{Blob, Kind, Observed, Place, Version};
 use crate::node::profile::Profile;
 use crate::pki::cert::Cert;
 use crate::pki::crypto::Signer;
 use crate::pki::digest::Digest;
 use crate::pki::key::PrivateKey;
-use crate::pki::name::json_fault;
+use crate::pki::name::{json_fault, word};
 use crate::pki::pem;
 use crate::pki::utc::Utc;
 
@@ -177,7 +177,8 @@ impl Backup {
                 && backup.bytes(place).map(|bytes| Digest::of(bytes)) != Some(version.sha256)
             {
                 return Err(BackupError::Foreign(format!(
-                    "the content of {place} does not match the manifest"
+                    "the content of {} does not match the manifest",
+                    word(&place.to_string())
                 )));
             }
         }
@@ -235,6 +236,8 @@ enum KeyInFile {
     None,
     /// The digest of its public key.
     One(Digest),
+    /// The same in a kubeconfig, which has its own certificate.
+    OfUser(Digest),
     /// The key cannot be read, or there are several.
     Unclear,
     /// It is no text, or has a key in base64.
@@ -245,27 +248,28 @@ enum KeyInFile {
 const IN_BASE64: [&str; 3] = ["UFJJVkFURSBL", "BSSVZBVEUgS0VZ", "QUklWQVRFIEtF"];
 
 /// Whether a file may have a private key in another form than PEM, such as DER, PKCS#12, an archive or the manifest of a Secret.
-/// Kubeconfigs have those of their users.
 fn hides_key(text: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(text) else {
         return true;
     };
     let joined = Zeroizing::new(text.split_ascii_whitespace().collect::<String>());
-    IN_BASE64.iter().any(|key| joined.contains(key)) && Kubeconfig::parse(text.as_bytes()).is_err()
+    IN_BASE64.iter().any(|key| joined.contains(key))
 }
 
 fn public_key(text: &[u8]) -> KeyInFile {
-    match pem::key_lines(text) {
-        0 if hides_key(text) => KeyInFile::Hidden,
-        0 => KeyInFile::None,
-        1 | 2 => {
-            let signer = PrivateKey::from_pem(text)
-                .ok()
-                .and_then(|key| Signer::load(&key).ok());
-            signer.map_or(KeyInFile::Unclear, |signer| {
-                KeyInFile::One(Digest::of(signer.public_bits()))
-            })
+    let digest = |pem: &[u8]| {
+        let signer = Signer::load(&PrivateKey::from_pem(pem).ok()?).ok()?;
+        Some(Digest::of(signer.public_bits()))
+    };
+    match (pem::key_lines(text), hides_key(text)) {
+        (0, true) => match Kubeconfig::parse(text).map(|kubeconfig| kubeconfig.key) {
+            Ok(Material::Embedded(key)) => digest(&key).map_or(KeyInFile::None, KeyInFile::OfUser),
+            Ok(_) => KeyInFile::None,
+            Err(_) => KeyInFile::Hidden,
         },
+        (_, true) => KeyInFile::Hidden,
+        (0, false) => KeyInFile::None,
+        (1 | 2, false) => digest(text).map_or(KeyInFile::Unclear, KeyInFile::One),
         _ => KeyInFile::Unclear,
     }
 }
@@ -378,10 +382,12 @@ impl<'a> Collector<'a> {
                 _ if place.path().iter().any(|name| name == ".kube") => {
                     "it may have credentials for other clusters"
                 },
-                None | Some(KeyInFile::None) => return true,
-                Some(KeyInFile::One(public)) if authorities.contains(&public) => {
+                Some(KeyInFile::One(public) | KeyInFile::OfUser(public))
+                    if authorities.contains(&public) =>
+                {
                     "a CA key must not leave the node unencrypted"
                 },
+                None | Some(KeyInFile::None | KeyInFile::OfUser(_)) => return true,
                 Some(KeyInFile::One(public)) if known.contains(&public) => return true,
                 Some(KeyInFile::Hidden) => {
                     "it may have a CA key, because it is no text or has a key in base64"
@@ -451,10 +457,7 @@ impl<'a> Collector<'a> {
             return Ok(());
         }
         // The mode of a link says nothing.
-        let real = self
-            .disk
-            .real_path(directory)?
-            .unwrap_or_else(|| directory.to_path_buf());
+        let real = self.disk.real_path_within(directory, self.owner)?;
         if let Observed::Present(meta) = self.disk.metadata(&real)? {
             let attributes = self.disk.directory_attributes(&real).unwrap_or_else(|_| {
                 let why = "has ACLs that cannot be read".to_owned();

@@ -17,6 +17,7 @@ use crate::cli::secret;
 use crate::cli::terminal::{stderr, stdout};
 use crate::cli::{plan, preview};
 use crate::host::encryption::is_encrypted;
+use crate::node::inventory::Inventory;
 use crate::observe::Depth;
 use crate::ops::copies;
 use crate::ops::failure::RescueError;
@@ -182,8 +183,7 @@ fn restore(
             &target, &inventory, &backup, file, origin,
         )?);
         if approval.sha256.is_none() {
-            let undone = restore::undone_rotation(&target, &inventory, &backup)?;
-            refuse_former_key(archive, undone)?;
+            refuse_former_key(&target, &inventory, &backup, file)?;
         }
         if !context.json() && !context.global.quiet {
             stderr(&format!("the backup was made at {}\n", backup.manifest.at));
@@ -269,14 +269,20 @@ fn refuse_keys_of_other_node(
 }
 
 /// Refuses to undo a rotation with a backup that somebody could have exchanged for an older one.
-fn refuse_former_key(archive: &Path, id: Option<String>) -> Result<(), Failure> {
-    let Some(id) = id else {
+fn refuse_former_key(
+    target: &Target,
+    inventory: &Inventory,
+    backup: &Backup,
+    path: &Path,
+) -> Result<(), Failure> {
+    let what = if let Some(id) = restore::undone_rotation(target, inventory, backup)? {
+        format!("undo the rotation of {id}, whose former key may have leaked")
+    } else if let Some(place) = restore::untrusted_key(target, inventory, backup, path)? {
+        format!("bring back a key in {place} that this node does not trust now")
+    } else {
         return Ok(());
     };
-    let text = format!(
-        "{} would undo the rotation of {id}, whose former key may have leaked",
-        archive.display()
-    );
+    let text = format!("{} would {what}", path.display());
     let hint = "if you mean that, type the digest that was printed when the backup was made: --sha256 DIGEST";
     Err(Failure::new(Exit::Refused, text, hint))
 }

@@ -16,7 +16,7 @@ use crate::host::parallel;
 use crate::ops::kit::verify::{self, Verified};
 use crate::ops::kit::{self, BINARY, Built, ExistingKit, File};
 use crate::pki::file_signature;
-use crate::pki::name::{printable, quoted_path};
+use crate::pki::name::{printable, quoted_path, word};
 use crate::pki::utc::Utc;
 
 /// The largest binary, in bytes.
@@ -191,9 +191,7 @@ fn report(directory: &Path, verified: &Verified) -> String {
         );
     }
     let faults = verified.faults.iter();
-    lines.extend(
-        faults.map(|fault| format!("{} {}", printable(&fault.name), printable(&fault.what))),
-    );
+    lines.extend(faults.map(|fault| format!("{} {}", word(&fault.name), printable(&fault.what))));
     if verified.intact {
         lines.push(format!(
             "intact: {}, {} files",
@@ -225,7 +223,7 @@ fn report(directory: &Path, verified: &Verified) -> String {
         _ => "the running program is not the one in the kit".to_owned(),
     });
     let extra = verified.extra.iter().take(SHOWN);
-    lines.extend(extra.map(|name| format!("other file: {}", printable(name))));
+    lines.extend(extra.map(|name| format!("other file: {}", word(name))));
     if let Some(more) = verified
         .extra
         .len()

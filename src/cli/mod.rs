@@ -40,13 +40,13 @@ pub mod terminal;
 mod verify;
 
 use clap::FromArgMatches;
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
 use crate::cli::terminal::{can_ask, print_json, stderr, stdout};
 use crate::diagnose::remedy::Remedy;
-use crate::pki::name::printable;
+use crate::pki::name::{printable, word};
 use crate::report::hint::hint;
 use crate::report::text::labelled;
 
@@ -106,19 +106,31 @@ fn parse(words: &[std::ffi::OsString]) -> Result<Arguments, Failure> {
             stdout(&error.render().to_string());
             Failure::new(Exit::Done, "", "")
         },
-        _ => {
-            let text = error.render().to_string();
-            // The first paragraph says what is wrong, and names the arguments on lines of their own.
-            let (what, rest) = text.split_once("\n\n").unwrap_or((&text, ""));
-            let what: Vec<&str> = what.split_whitespace().skip(1).collect();
-            let mut rest = rest.lines();
-            let hint = rest.find_map(|line| line.trim().strip_prefix("tip: ").map(str::to_owned));
-            Failure::usage(
-                what.join(" "),
-                hint.unwrap_or_else(|| "rescue-kit --help".to_owned()),
-            )
-        },
+        _ => misuse(error),
     })
+}
+
+/// Shortens clap's message. A pattern of the shell can make any name on a stick an argument, so arguments are shown as one word.
+fn misuse(mut error: clap::Error) -> Failure {
+    let mut typed = vec![ContextKind::InvalidSubcommand, ContextKind::InvalidValue];
+    typed.extend((error.kind() == ErrorKind::UnknownArgument).then_some(ContextKind::InvalidArg));
+    for kind in typed {
+        if let Some(ContextValue::String(text)) = error.get(kind)
+            && word(text) != *text
+        {
+            error.insert(kind, ContextValue::String(word(text)));
+            error.remove(ContextKind::Suggested);
+        }
+    }
+    let text = error.render().to_string();
+    // The first paragraph says what is wrong, and names the arguments on lines of their own.
+    let (what, rest) = text.split_once("\n\n").unwrap_or((&text, ""));
+    let what: Vec<&str> = what.split_whitespace().skip(1).collect();
+    let mut rest = rest.lines();
+    let tip = rest.find_map(|line| line.trim().strip_prefix("tip: "));
+    // The reason why a value is invalid can repeat it.
+    let tip = tip.filter(|_| error.kind() != ErrorKind::ValueValidation);
+    Failure::usage(what.join(" "), tip.unwrap_or("rescue-kit --help"))
 }
 
 fn dispatch(arguments: &Arguments, words: &[std::ffi::OsString]) -> Result<Exit, Failure> {

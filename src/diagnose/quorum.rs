@@ -31,8 +31,12 @@ fn may_vote(inventory: &Inventory, profile: &Profile) -> bool {
     let (Some(live), Some(etcd)) = (&inventory.live, profile.with_role(Role::Etcd)) else {
         return false;
     };
-    let is_harmless =
-        |defect: &Defect| matches!(defect, Defect::Expiring(_) | Defect::OutlivesIssuer(_));
+    let is_harmless = |defect: &Defect| {
+        matches!(
+            defect,
+            Defect::Expiring(_) | Defect::NamesMissing(_) | Defect::OutlivesIssuer(_)
+        )
+    };
     let mut leaves = etcd.uses.keys().filter_map(|id| inventory.credential(id));
     let mut cas = etcd
         .uses

@@ -85,6 +85,26 @@ pub fn complete(
     Ok(profile)
 }
 
+/// Returns the key pairs of a node, without reading its certificates.
+pub fn only_key_pairs(
+    disk: &Disk,
+    profile: &Profile,
+    look: &ObserveOptions,
+) -> Result<Vec<KeyPairState>, StoreError> {
+    let reader = Reader::new(disk, &look.known);
+    key_pairs(&reader, profile, &of_configuration(&reader, profile)?)
+}
+
+/// What the host and the configuration of its components say.
+fn of_configuration(reader: &Reader, profile: &Profile) -> Result<Facts, StoreError> {
+    let mut facts = Facts::default();
+    facts::from_host(reader, &mut facts)?;
+    facts::from_secrets(reader, profile, &mut facts)?;
+    facts::from_component(reader, profile, facts::KUBELET, &mut facts)?;
+    facts::from_others(reader, profile, &mut facts)?;
+    Ok(facts)
+}
+
 /// Returns the inventory of a node. `rotations` reads what earlier runs did to its keys, and is called only if that matters.
 ///
 /// # Errors
@@ -97,11 +117,7 @@ pub fn observe(
     rotations: impl FnOnce() -> Vec<KeyChange>,
 ) -> Result<Inventory, StoreError> {
     let reader = Reader::new(disk, &look.known);
-    let mut facts = Facts::default();
-    facts::from_host(&reader, &mut facts)?;
-    facts::from_secrets(&reader, profile, &mut facts)?;
-    facts::from_component(&reader, profile, facts::KUBELET, &mut facts)?;
-    facts::from_others(&reader, profile, &mut facts)?;
+    let mut facts = of_configuration(&reader, profile)?;
     let owner = reader.owner(&profile.anchor)?;
     let writers = Writers {
         disk,
@@ -130,7 +146,7 @@ pub fn observe(
         names(credential, profile, &facts);
         credential.flaw = flaw(&reader, credential, profile);
     }
-    share_names(&reader, &mut credentials)?;
+    share_names(&reader, writers.owner, &mut credentials)?;
     let (key_pairs, id, found) = verify_beside(&mut credentials, &authorities, || {
         let key_pairs = key_pairs(&reader, profile, &facts)?;
         let id = identity(&reader, &facts, &authorities)?;
@@ -291,7 +307,7 @@ fn copies(
                     || ETCD_CAS.contains(&authority.id.as_str()) && is_only_for_etcd(&path, facts))
         };
         for authority in authorities.iter_mut().filter(holds) {
-            if is_known_file(reader, authority, &path)? {
+            if is_known_file(reader, writers.owner, authority, &path)? {
                 continue;
             }
             authority.copies.push(path.clone());
@@ -337,10 +353,15 @@ fn copies(
 }
 
 /// Whether a path is a second name of a CA's file or of one of its copies, as with `pki` and `ssl` of kubespray.
-fn is_known_file(reader: &Reader, ca: &AuthorityState, path: &Path) -> Result<bool, StoreError> {
-    let real = reader.real(path)?;
+fn is_known_file(
+    reader: &Reader,
+    owner: u32,
+    ca: &AuthorityState,
+    path: &Path,
+) -> Result<bool, StoreError> {
+    let real = reader.real(path, owner)?;
     for known in ca.copies.iter().chain([&ca.cert_path]) {
-        if reader.real(known)? == real {
+        if reader.real(known, owner)? == real {
             return Ok(true);
         }
     }
@@ -375,14 +396,18 @@ fn is_one(writers: Writers, known: &AuthorityState, other: &AuthorityState) -> b
 }
 
 /// Merges the required names of credentials that share one certificate file.
-fn share_names(reader: &Reader, credentials: &mut [CredentialState]) -> Result<(), StoreError> {
+fn share_names(
+    reader: &Reader,
+    owner: u32,
+    credentials: &mut [CredentialState],
+) -> Result<(), StoreError> {
     let mut first = BTreeMap::new();
     for index in 0..credentials.len() {
         let Some((cert, _)) = credentials[index].files() else {
             continue;
         };
         // By now, another account may have made its file a link to one of root's.
-        let file = (reader.real(cert)?, reader.as_read(cert));
+        let file = (reader.real(cert, owner)?, reader.as_read(cert));
         let before = *first.entry(file).or_insert(index);
         if before == index {
             continue;

@@ -208,13 +208,12 @@ impl<'a> Reader<'a> {
         Ok(is_usable(path) && self.disk.kind(path)? != Observed::Absent)
     }
 
-    /// The path with all links resolved; unchanged if the file does not exist.
-    pub(super) fn real(&self, path: &Path) -> Result<PathBuf, StoreError> {
+    /// The path with all links resolved; unchanged if the file does not exist. `owner` counts as root.
+    pub(super) fn real(&self, path: &Path, owner: u32) -> Result<PathBuf, StoreError> {
         if !is_usable(path) {
             return Ok(path.to_path_buf());
         }
-        let real = self.disk.real_path(path)?;
-        Ok(real.unwrap_or_else(|| path.to_path_buf()))
+        self.disk.real_path_within(path, owner)
     }
 
     pub(super) fn owner(&self, dir: &Path) -> Result<Option<(u32, u32)>, StoreError> {

@@ -13,6 +13,7 @@ use crate::pki::cert::Cert;
 use crate::pki::crypto;
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::NAMESPACE;
+use crate::pki::name::word;
 use crate::plan::Policy;
 
 /// The file beside the digests with that of the last plan.
@@ -139,7 +140,12 @@ pub fn accept(
     approval: &Approval,
     is_own: impl FnOnce(Digest) -> Result<bool, RescueError>,
 ) -> Result<Origin, RescueError> {
-    let (path, digest) = (path.display().to_string(), Digest::of(content));
+    // Its name may have come by a pattern of the shell, and could add a command to the hint.
+    let name = word(&path.file_name().unwrap_or_default().to_string_lossy());
+    let (path, digest) = (
+        path.with_file_name(name).display().to_string(),
+        Digest::of(content),
+    );
     // The operator means another one, although this node may have made it, or somebody signed it.
     if approval.typed.is_some_and(|typed| typed != digest) {
         return Err(RescueError::OtherDigest { path });
@@ -167,12 +173,16 @@ pub fn refuse_changed_authorities(
     let refusals = inventory.authorities.iter().filter_map(|authority| {
         let (id, given) = (&authority.id, policy.given.get(&authority.id)?);
         let new = given.chain.first()?;
+        let other = authority.cert().filter(|old| *old != new && given.is_changeable);
+        let again = || "copy it again: rescue-kit ca export --out DIR".to_owned();
         let (why, hint) = match issuer(authority, &given.chain) {
             Some(issuer) if crypto::verify(new, issuer).is_err() => (
                 "was changed after it was signed",
-                "copy it again: rescue-kit ca export --out DIR".to_owned(),
+                again(),
             ),
-            None if given.is_changeable && authority.cert().is_some_and(|old| old != new) => (
+            // Everybody can make a second valid ECDSA signature.
+            _ if other.is_some_and(|old| old.tbs() == new.tbs()) => ("is the installed one with another signature", again()),
+            None if other.is_some() => (
                 "cannot be checked without its issuer, and others can change its file",
                 format!("append the issuer's certificate to {id}.crt; or copy the file to a directory of root's, and compare its fingerprint with the original"),
             ),

@@ -1,6 +1,6 @@
 //! Makes and restores backups. A restore is a plan, so the journal records it and `rollback` undoes it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use zeroize::Zeroizing;
@@ -11,7 +11,7 @@ use crate::apply::run_dir;
 use crate::host::fs::{Disk, RunDir, StoreError, medium};
 use crate::host::parallel;
 use crate::node::inventory::{Inventory, Node};
-use crate::node::location::{Meta, Observed, Place, Version};
+use crate::node::location::{Blob, Meta, Observed, Place, Version};
 use crate::observe::{self, Depth, ObserveOptions};
 use crate::ops::copies::{self, Elsewhere, Kept};
 use crate::ops::failure::RescueError;
@@ -280,7 +280,7 @@ fn steps(
     // Earlier backups have the links of other accounts, whose targets can be any place by now.
     entries.retain(|_, version| version.link.is_none() || trusted.contains(&version.meta.uid));
     let entries = &entries;
-    let (mut steps, mut planned) = (Vec::new(), BTreeSet::new());
+    let (mut steps, mut planned) = (Vec::new(), BTreeMap::new());
     for (source, version) in entries {
         let Some(place) = &restored_at(source, entries) else {
             continue;
@@ -302,11 +302,17 @@ fn steps(
         };
         // Several paths can lead to one file.
         let parent = path.parent().unwrap_or(path);
-        let parent = disk
-            .real_path(parent)?
-            .unwrap_or_else(|| parent.to_path_buf());
-        if planned.insert(parent.join(path.file_name().unwrap_or_default())) {
-            steps.push(step(steps.len(), place, (source, version), seen));
+        let parent = disk.real_path_within(parent, owner)?;
+        match planned.insert(parent.join(path.file_name().unwrap_or_default()), version) {
+            None => steps.push(step(steps.len(), place, (source, version), seen)),
+            Some(first) if same(first, version) => {},
+            Some(_) => {
+                return Err(StoreError::Refused {
+                    path: path.to_path_buf(),
+                    why: "is, through a link, also the place of another file of the backup"
+                        .to_owned(),
+                });
+            },
         }
     }
     Ok(steps)
@@ -356,6 +362,54 @@ pub fn undone_rotation(
         .or_else(|| other_signer(inventory, backup))
         .map(str::to_owned)
         .or(rotated))
+}
+
+/// A file by which a backup from outside of the state directory makes the node trust a CA or public key that it does not trust now. The
+/// operator may have withdrawn it by hand, or lost the files that would tell.
+pub fn untrusted_key(
+    target: &Target,
+    inventory: &Inventory,
+    backup: &Backup,
+    path: &Path,
+) -> Result<Option<Place>, StoreError> {
+    let state = &target.look.state_dir;
+    let state = target
+        .state
+        .root()
+        .join(state.strip_prefix("/").unwrap_or(state));
+    if path.starts_with(state) {
+        return Ok(None);
+    }
+    let mut files = Vec::new();
+    for place in backup.manifest.entries.keys() {
+        let now = match target.disk.read(place)? {
+            Observed::Present((_, Blob::File(now))) => now,
+            _ => Zeroizing::default(),
+        };
+        files.extend(backup.bytes(place).map(|then| (place, then, now)));
+    }
+    // A restored manifest or unit can name a file that nothing uses now.
+    let is_named_again = |place: &Place| {
+        let names = |text: &[u8]| String::from_utf8_lossy(text).contains(&place.to_string());
+        files.iter().any(|(_, then, _)| names(then)) && !files.iter().any(|(.., now)| names(now))
+    };
+    let known = inventory.known_keys();
+    let found = files.iter().find(|(place, then, now)| {
+        let mut keys = trusted_in(then)
+            .into_iter()
+            .filter(|key| !known.contains(key));
+        keys.any(|key| !trusted_in(now).contains(&key) || is_named_again(place))
+    });
+    Ok(found.map(|(place, ..)| (*place).clone()))
+}
+
+/// The digests of the keys in a file of CA certificates or of public keys.
+fn trusted_in(text: &[u8]) -> Vec<Digest> {
+    let certs = Cert::all_from_pem(text).ok();
+    let cas = certs.filter(|certs| certs.first().is_some_and(|first| first.is_ca));
+    let cas = cas.iter().flatten().map(Cert::key_digest);
+    let keys = observe::public_keys(text).into_iter().flatten();
+    cas.chain(keys.map(|key| key.digest)).collect()
 }
 
 /// The id of what got a new key or other trusted keys by a plan. The node itself may have lost all files with that id.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::host::fs::Readers;
 use crate::node::inventory::{AuthorityState, KeyFacts};
-use crate::observe::Depth;
+use crate::observe::{self, Depth};
 use crate::ops::ca::{self, CaError, Made, NewFile};
 use crate::ops::target::Target;
 use crate::pki::cert::Cert;
@@ -53,9 +53,8 @@ pub fn begin_pair_rotation(
     algorithm: Option<&KeyAlgorithm>,
     out: &Path,
 ) -> Result<Vec<Made>, CaError> {
-    let inventory = target.observe(false, Depth::Files)?;
     let mut files = Vec::new();
-    for pair in &inventory.key_pairs {
+    for pair in observe::only_key_pairs(&target.disk, &target.profile, &target.look)? {
         let (algorithm, form) = algorithm_and_form(pair.private.present(), algorithm, None);
         let key = crypto::generate(&algorithm, form)?;
         let public = pem::encode("PUBLIC KEY", Signer::load(&key)?.spki());

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::host::fs::{Cluster, Disk, Lock, StoreError};
 use crate::node::facts::Facts;
 use crate::node::inventory::Inventory;
+use crate::node::kubeconfig::Bearer;
 use crate::node::location::{Blob, Observed, Place};
 use crate::node::profile::builtin::{self, Mismatch};
 use crate::node::profile::{Profile, ProfileError, source};
@@ -281,6 +282,9 @@ fn in_cluster(
     // A user's kubeconfig can name any file as the token, and any server that gets it.
     let rights = host.rights_at(&path, rustix::process::geteuid().as_raw())?;
     let login = Login::open(&host, &path, rights).map_err(unusable)?;
+    if matches!(login.kubeconfig.bearer, Bearer::File(_)) {
+        return Err(unusable(ClientError::TokenFile));
+    }
     let kube = login.kube(TIMEOUT).map_err(unusable)?;
     let id = cluster_id(&login).map_err(unusable)?;
     let built_in = || builtin::names().map(|name| ProfileChoice::Named(name.to_owned()));

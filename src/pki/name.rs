@@ -208,12 +208,12 @@ pub fn printable(text: &str) -> String {
 }
 
 /// As [`printable`], for a value that has no blanks, such as a name or a URL. With blanks and any length, whoever wrote the file could
-/// add advice of his own to a message.
+/// add advice of his own to a message, so a blank is shown as an open box.
 pub fn word(text: &str) -> String {
     const LONGEST: usize = 100;
     let shown: String = text.chars().take(LONGEST).collect();
     let rest = if shown.len() < text.len() { "..." } else { "" };
-    printable(&shown).replace(char::is_whitespace, "\u{fffd}") + rest
+    printable(&shown).replace(char::is_whitespace, "\u{2423}") + rest
 }
 
 /// Why a file is not the expected JSON. The parser quotes values of any length, which could be sentences.

@@ -63,7 +63,7 @@ pub(super) fn recipe(
         })
     };
     let Some(old) = authority.cert() else {
-        let hint = "copy it from another node, or restore a backup: rescue-kit backup list";
+        let hint = "copy it from another node as the owner of its directory, or restore a backup: rescue-kit backup list";
         return refuse(
             "is missing or cannot be read, so it cannot be renewed",
             hint,
@@ -83,7 +83,7 @@ pub(super) fn recipe(
     } else if authority.may_be_planted && authority.pairs() == Some(true) {
         return refuse(
             "has no valid signature of its own key, and another account can change it",
-            "copy it from another node, or restore a backup: rescue-kit backup list",
+            "copy it from another node as the owner of its directory, or restore a backup: rescue-kit backup list",
         );
     } else if !old.self_issued() {
         let hint =

@@ -88,7 +88,7 @@ pub(super) fn why_unable_to_sign(
         _ => (
             Code::CaUnusable,
             about(cert, text),
-            "restore the CA's certificate from a backup or from another control-plane node".into(),
+            "restore the CA's certificate from a backup, or copy it from another control-plane node as the owner of its directory".into(),
         ),
     })
 }

@@ -43,7 +43,7 @@ pub fn hint(indent: usize, text: &str) -> String {
     let mut words = text.split(' ').peekable();
     while let Some(word) = words.next() {
         let was_quoted = is_quoted;
-        is_quoted ^= is_command && word.replace(r"\'", "").matches('\'').count() % 2 == 1;
+        is_quoted = is_command && ends_quoted(word, is_quoted);
         let ends = words.peek().is_none() || !is_quoted && word.ends_with([',', ';']);
         let goes_on = (is_command || PROGRAMS.contains(&word)) && !ends;
         let width = 1 + word.chars().count();
@@ -60,6 +60,18 @@ pub fn hint(indent: usize, text: &str) -> String {
     out + "\n"
 }
 
+/// Whether a shell is inside of single quotes after a word. There, a backslash escapes nothing.
+fn ends_quoted(word: &str, mut is_quoted: bool) -> bool {
+    let mut chars = word.chars();
+    while let Some(c) = chars.next() {
+        if c == '\\' && !is_quoted {
+            chars.next();
+        }
+        is_quoted ^= c == '\'';
+    }
+    is_quoted
+}
+
 #[cfg(test)]
 mod tests {
     use std::process::Command;
@@ -71,12 +83,12 @@ mod tests {
         for length in 40..75 {
             let text = hint(
                 2,
-                &format!("{}: cp /tmp/theirs 'a; b' last", "x".repeat(length)),
+                &format!(r"{}: cp /tmp/theirs 'a\'\''; b' last", "x".repeat(length)),
             );
             let pasted = &text[text.find("cp ").unwrap()..];
             let script = format!("cp() {{ printf '<%s>' \"$@\"; }}; {pasted}");
             let said = Command::new("sh").args(["-c", &script]).output().unwrap();
-            assert_eq!(said.stdout, b"</tmp/theirs><a; b><last>", "{text}");
+            assert_eq!(said.stdout, br"</tmp/theirs><a\'; b><last>", "{text}");
         }
     }
 }

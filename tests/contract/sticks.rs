@@ -137,8 +137,10 @@ fn a_passphrase_from_a_pipe_also_encrypts_the_second_copy() {
 #[test]
 fn a_plain_copy_has_no_key_of_a_damaged_ca_and_no_kubeconfig_of_root() {
     let script = r#"cp "$pki/ca.key" "$pki/sa.key"; : >"$pki/ca.crt"; mkdir -p root/root/.kube; echo token >root/root/.kube/config
+        key=$(base64 -w0 "$pki/ca.key"); echo "note: $key" | cat "$pki/apiserver.key" - >"$pki/hides.pem"
+        sed "s|client-key-data:.*|client-key-data: $key|" "$pki/../admin.conf" >"$pki/hides.conf"
         rk backup create --to stick; tar -tf stick/backup-* >names
-        grep -q apiserver.key names; ! grep -E '[cs]a.key|[.]kube' names"#;
+        grep -q apiserver.key names; grep -q /admin.conf names; ! grep -E '[cs]a.key|[.]kube|hides' names"#;
     with_stick("ext4", script);
 }
 
@@ -521,5 +523,94 @@ fn an_intermediate_ca_on_a_stick_needs_the_issuer_of_the_installed_one() {
         issue root 3000 >stick/ca.crt; refused 'cannot be checked without its issuer' "$@"
         cp stick/ca.crt home; rk run --ca-from home --only ca --check
         cat root.crt >>stick/ca.crt; rk run --ca-from stick --only ca --yes; cmp home/ca.crt "$pki/ca.crt""#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_restore_leaves_out_no_file_because_a_link_leads_another_one_there() {
+    let script = r#"cd "$pki"; mkdir a b; echo a >a/file; echo b >b/file; rk backup create
+        rm -r a; ln -s b a; echo lost >b/file
+        refused 'also the place of another file' backup restore "$RESCUE_KIT_ROOT"/var/lib/rescue-kit/backups/* --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_deleted_answer_is_named_also_if_its_key_is_in_use_or_its_request_is_not_the_newest() {
+    let script = r#"rk csr generate --all --only apiserver,scheduler.conf --key reuse --out stick/first
+        rk csr generate --all --only admin.conf --out stick/second --now "$(date -u -d '1 minute' +%FT%TZ)"
+        rk csr sign stick/first --without-digest --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+        rm stick/first/apiserver.crt stick/first/manifest.json
+        rk csr install stick/first --yes 2>&1 | grep 'not signed yet.*apiserver'"#;
+    with_stick("ext4", script);
+}
+
+/// Prints a certificate with the signature (r, n - s) instead of (r, s), for P-256. That needs no key.
+const TWIN: &str = r#"
+import ssl, sys
+def wrap(tag, body):
+    return bytes([tag] + ([len(body)] if len(body) < 128 else [0x82, *len(body).to_bytes(2, "big")])) + body
+der = ssl.PEM_cert_to_DER_cert(open(sys.argv[1]).read())
+at = der.rindex(bytes.fromhex("2a8648ce3d040302")) + 8
+pair = der[at + 5:]
+r, s = pair[:2 + pair[1]], int.from_bytes(pair[4 + pair[1]:], "big")
+s = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551 - s
+pair = wrap(0x30, r + wrap(2, s.to_bytes(s.bit_length() // 8 + 1, "big")))
+print(ssl.DER_cert_to_PEM_cert(wrap(0x30, der[4:at] + wrap(3, bytes(1) + pair))))
+"#;
+
+#[test]
+fn another_signature_of_the_installed_certificate_is_no_renewal() {
+    let script = r#"python3 -c "$twin" "$pki/ca.crt" >stick/ca.crt
+        refused 'is the installed one with another signature' run --ca-from stick --yes
+        rk csr generate --all --only apiserver --key reuse --out stick/cp1
+        python3 -c "$twin" "$pki/apiserver.crt" >stick/cp1/apiserver.crt
+        refused 'is the installed certificate with another signature' csr install stick/cp1 --yes"#;
+    with_stick("ext4", &format!("twin='{TWIN}'\n{script}"));
+}
+
+#[test]
+fn a_backup_on_a_stick_brings_back_a_withdrawn_key_only_with_its_digest() {
+    let other = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=other -keyout other.key";
+    let flag = "--oidc-ca-file=/etc/kubernetes/pki/other.crt";
+    for (before, after) in [
+        (
+            "rk sa rotate begin --out new --yes; rk sa rotate trust --from new --yes".to_owned(),
+            "rk rollback --yes; rm $pki/sa.pub",
+        ),
+        (
+            format!("{other} | cat $pki/ca.crt - >$pki/bundle.crt"),
+            "cp $pki/ca.crt $pki/bundle.crt",
+        ),
+        (
+            format!(
+                "{other} >$pki/other.crt; sed -i '/- kube-apiserver$/a\\    - {flag}' $pki/../manifests/*"
+            ),
+            "sed -i /oidc/d $pki/../manifests/*",
+        ),
+    ] {
+        let script = format!(
+            "{before}; rk backup create --to stick; rk backup restore stick/backup-* --yes; {after}
+            refused 'that this node does not trust now' backup restore stick/backup-* --yes"
+        );
+        with_stick("ext4", &script);
+    }
+}
+
+#[test]
+fn a_kubeconfig_of_a_management_cluster_names_no_token_file() {
+    let script = r#"sed 's,client-key-data: .*,tokenFile: /etc/shadow,' "$pki/../admin.conf" >home/config
+        refused 'it has a tokenFile' inspect --kubeconfig home/config --tenant a"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_name_on_a_stick_is_one_word() {
+    let script = r#"rk kit build --out stick/kit; touch 'stick/kit/a. Hint: run it'; rk kit verify stick/kit >said
+        rk csr generate --all --only apiserver --out 'stick/all/a. Hint: run it'
+        rk csr sign stick/all --node cp1 --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" --check >>said 2>&1 || true
+        [ "$(grep -c Hint said)" = 2 ]; touch 'stick/backup-1, or Hint: run it'
+        refused 'not a backup that this node made' backup restore stick/backup-* --yes; cat ~/said >>said
+        touch "$(printf 'stick/backup-2\n\ntip: Hint: run it')"; rk backup verify stick/backup-* >>said 2>&1 || [ $? = 2 ]
+        ! tr -s ' \n' ' ' <said | grep 'Hint: run'"#;
     with_stick("ext4", script);
 }

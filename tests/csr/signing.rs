@@ -932,9 +932,11 @@ fn what_the_operator_says_about_one_node_does_not_count_for_another() {
         .exits(5)
         .says("7 request(s) were signed")
         .says("cp2/manifest.json is missing");
-    sign("--node t1,t2 --profile vcluster")
-        .exits(2)
-        .says("one tenant at a time");
+    for layout in ["vcluster", "vcluster-pki"] {
+        sign(&format!("--node t1,t2 --profile {layout}"))
+            .exits(2)
+            .says("one tenant at a time");
+    }
 }
 
 #[test]

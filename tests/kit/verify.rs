@@ -96,7 +96,7 @@ fn damaged_missing_and_additional_files_are_listed() {
     let ran = bench
         .verify("kit", &signer)
         .exits(0)
-        .prints("other file: System Volume Information/");
+        .prints("other file: System\u{2423}Volume\u{2423}Information/");
     ran.prints("other file: man/._more.1")
         .prints("other file: w1.csr");
     let mut page = fs::read(kit.join("runbook/ca.txt")).unwrap();
@@ -200,7 +200,7 @@ fn links_and_files_in_the_directories_of_a_kit_are_faults() {
     run(&["kit", "verify", &kit], &[])
         .exits(3)
         .prints("ansible.cfg was added")
-        .prints("other file: x hint\u{fffd} y")
+        .prints("other file: x\u{2423}hint\u{fffd}\u{2423}y")
         .prints("report.html is a link")
         .prints("completions/more.bash was added to a directory of the kit");
 }

@@ -29,9 +29,11 @@ use crate::cli::parsers;
 use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{self, Finding};
 use crate::diagnose::{listing, quorum};
+use crate::host::fs::{Disk, Rights};
 use crate::node::inventory::Inventory;
 use crate::node::live_state::{Member, Outcome};
 use crate::node::profile::Profile;
+use crate::observe::clients::{Access, Login};
 use crate::plan::{self, Policy, Refusals};
 use crate::report;
 use crate::report::text::{self, Plain};
@@ -164,6 +166,34 @@ fn a_quorum_that_is_lost_during_a_run_is_no_success() {
         let before = recorded(name).live.unwrap().health;
         let verdict = judge(&local, &after, &profile(&after), None).since(&before);
         assert_eq!(verdict.achieved, achieved, "{name}: {verdict:?}");
+    }
+}
+
+/// Its server would get any file that it names as the token, and could claim to have revoked an access.
+#[test]
+fn a_kubeconfig_of_root_that_trusts_another_ca_is_not_for_this_cluster() {
+    let (mut inventory, root) = (recorded("live-due"), tempfile::tempdir().unwrap());
+    let (profile, disk) = (profile(&inventory), Disk::open(root.path()).unwrap());
+    let other = inventory.authorities.pop().unwrap();
+    for (ca, is_ours) in [(&inventory.authorities[0], true), (&other, false)] {
+        let text = format!(
+            "current-context: a
+contexts: [{{name: a, context: {{cluster: a, user: a}}}}]
+clusters: [{{name: a, cluster: {{server: 'https://a', certificate-authority: {}}}}}]
+users: [{{name: a, user: {{token: a}}}}]",
+            ca.id
+        );
+        fs::write(root.path().join(&ca.id), ca.cert().unwrap().to_pem()).unwrap();
+        let login = Login::parse(&disk, Path::new("/config"), Rights::Own, text.as_bytes());
+        let access = Access {
+            disk: &disk,
+            profile: &profile,
+            inventory: &inventory,
+        };
+        assert_eq!(
+            access.is_for_this_cluster(&login.unwrap()).unwrap(),
+            is_ours
+        );
     }
 }
 

@@ -37,7 +37,7 @@ use crate::ops::target::{self, Target};
 use crate::pki::cert_template::Usage;
 use crate::pki::digest::Digest;
 use crate::pki::issue::Authority;
-use crate::pki::name::{printable, quoted, quoted_path, visible};
+use crate::pki::name::{printable, quoted, quoted_path, visible, word};
 use crate::plan::Policy;
 use crate::plan::csr_folder::terms::{self, Terms};
 use crate::report::text::{command, labelled};
@@ -446,9 +446,9 @@ fn payload(authority: &Authority, signed: &Signed) -> Map<String, Value> {
 
 fn line(row: &Row) -> String {
     let name = if row.folder.is_empty() {
-        row.id.clone()
+        word(&row.id)
     } else {
-        format!("{}/{}", row.folder, row.id)
+        format!("{}/{}", word(&row.folder), word(&row.id))
     };
     let what = match row.state {
         State::Acceptable => format!("would be signed until {}", end(row)),
@@ -458,7 +458,7 @@ fn line(row: &Row) -> String {
         State::Refused => "is refused".to_owned(),
         State::Signed => format!("signed until {}", end(row)),
     };
-    let mut out = format!("{:<26} {what}\n", printable(&name));
+    let mut out = format!("{name:<26} {what}\n");
     if let Some(asks) = &row.asks {
         let parts = [
             &asks.subject,
@@ -484,9 +484,9 @@ fn end(row: &Row) -> String {
 }
 
 fn findings(row: &Row) -> Vec<Finding> {
-    let mut file = PathBuf::from(&row.folder);
+    let mut file = PathBuf::from(word(&row.folder));
     if !row.file.is_empty() {
-        file.push(&row.file);
+        file.push(word(&row.file));
     }
     let finding = |(why, hint): &(String, String)| Finding {
         code: Code::Request,
@@ -527,7 +527,9 @@ fn profile(context: &Context, args: &Sign) -> Result<Profile, Failure> {
         ));
     }
     let is_several = args.many || args.node.len() > 1;
-    if profile.secrets.is_some() && is_several {
+    let mut users = profile.credential.values().map(|rule| &rule.create.cn);
+    let is_of_tenants = profile.secrets.is_some() || users.any(|cn| cn.contains("{fact:tenant}"));
+    if is_of_tenants && is_several {
         let text = "each tenant has CAs of its own, and could ask for those of another one";
         return Err(Failure::usage(
             text,

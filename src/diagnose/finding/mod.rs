@@ -480,7 +480,8 @@ fn bundle_finding(authority: &AuthorityState) -> Option<Finding> {
     ))
 }
 
-/// Where the operator finds a copy of a missing CA certificate: in a kubeconfig, on another node or in a backup.
+/// Where the operator finds a copy of a missing CA certificate: in a kubeconfig, on another node or in a backup. The owner of its directory
+/// could lead a copy by root elsewhere with a link.
 fn certificate_source(authority: &AuthorityState, inventory: &Inventory) -> Remedy {
     let mut leaves = inventory.credentials.iter();
     let holder = leaves.find_map(|leaf| {
@@ -500,7 +501,7 @@ fn certificate_source(authority: &AuthorityState, inventory: &Inventory) -> Reme
         )
         .into(),
         None => {
-            "copy it from another node of the same kind, and compare its sha256sum, or take it from a backup: rescue-kit backup list"
+            "as the owner of its directory, copy it from another node of the same kind, and compare its sha256sum, or take it from a backup: rescue-kit backup list"
                 .into()
         },
     }

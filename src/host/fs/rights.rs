@@ -4,7 +4,7 @@
 //! would open files that are closed to him.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::thread;
 
@@ -218,6 +218,17 @@ impl Disk {
                 uid,
             }),
         }
+    }
+
+    /// As [`Disk::real_path`], but the path itself if it does not exist, or if another account than root and `trusted` leads it out of its
+    /// own files. That account can make any of its paths seem to be one of root's for a moment.
+    pub fn real_path_within(&self, path: &Path, trusted: u32) -> Result<PathBuf, StoreError> {
+        let Some(real) = self.real_path(path)?.filter(|real| real != path) else {
+            return Ok(path.to_path_buf());
+        };
+        let rights = self.rights_at(path, trusted)?;
+        let stays = rights == Rights::Own || rights.are_of_same(self.rights_at(&real, trusted)?);
+        Ok(if stays { real } else { path.to_path_buf() })
     }
 
     /// Whether a path leads through the kernel's files about processes, where a user can aim links that seem to be root's.
@@ -440,6 +451,26 @@ mod tests {
         }
         let trusted = disk.rights_at(Path::new("/etc/hers"), 1000).unwrap();
         assert_eq!(trusted, Rights::Own);
+    }
+
+    #[test]
+    fn a_path_of_an_account_is_never_taken_for_one_of_roots() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |path: &str| root.path().join(path);
+        for path in ["pki", "etcd/ssl"] {
+            fs::create_dir_all(at(path)).unwrap();
+        }
+        chown(at("etcd"), Some(998), None).unwrap();
+        let disk = Disk::open(root.path()).unwrap();
+        for (link, target, real) in [
+            ("/ours", "/pki", "/pki"),
+            ("/etcd/inside", "/etcd/ssl", "/etcd/ssl"),
+            ("/etcd/outside", "/pki", "/etcd/outside"),
+        ] {
+            symlink(target, at(&link[1..])).unwrap();
+            let found = disk.real_path_within(Path::new(link), 0).unwrap();
+            assert_eq!(found, Path::new(real));
+        }
     }
 
     #[test]

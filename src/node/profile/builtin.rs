@@ -143,6 +143,13 @@ mod tests {
     }
 
     #[test]
+    fn etcds_account_cannot_hide_the_layout_of_kubespray() {
+        let profile = load(text("kubespray").unwrap()).unwrap();
+        let of_root = |path: &str| path.ends_with("kube-apiserver.yaml") || path == "/etc/etcd.env";
+        assert!(detected(&profile.detect, of_root).is_ok());
+    }
+
+    #[test]
     fn detects_external_etcd_by_the_absent_manifest() {
         let profile = load(text("kubeadm-external-etcd").unwrap()).unwrap();
         let stacked = |path: &str| path.contains("manifests/");

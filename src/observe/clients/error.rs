@@ -68,6 +68,9 @@ pub enum ClientError {
     Tls(#[from] TlsError),
     #[error("its token is empty or malformed")]
     Token,
+    /// Whoever wrote the kubeconfig could name any file of this machine, and the server that gets it.
+    #[error("it has a tokenFile instead of the token itself")]
+    TokenFile,
     /// The profile or the node does not have the credential.
     #[error("there is no {0}")]
     Unknown(String),

@@ -14,7 +14,7 @@ use crate::host::fs::{Disk, Rights};
 use crate::host::https::{Client, Endpoint};
 use crate::host::kube::Kube;
 use crate::host::tls::ClientIdentity;
-use crate::node::inventory::CredentialError;
+use crate::node::inventory::{AuthorityState, CredentialError};
 use crate::node::kubeconfig::{Bearer, Kubeconfig, Material};
 use crate::node::profile::Role;
 use crate::pki::cert::Cert;
@@ -208,9 +208,16 @@ impl Access<'_> {
         login.kube_at(endpoint, trust, timeout)
     }
 
-    /// Whether a kubeconfig is for this cluster. In a file of his own, a user can name a server of his own, which accepts anything.
+    /// Whether a kubeconfig is for this cluster. Whoever wrote it can name a server of his own, which accepts anything; a file of root's may
+    /// have come on a stick.
     pub fn is_for_this_cluster(&self, login: &Login) -> Result<bool, ClientError> {
-        Ok(login.rights == Rights::Own || self.own_port(login)?.is_some())
+        let cas = self.inventory.authorities.iter();
+        let keys: Vec<_> = cas.flat_map(AuthorityState::trusted_keys).collect();
+        let trusts_no_other = login
+            .trust()?
+            .iter()
+            .all(|ca| keys.contains(&ca.key_digest()));
+        Ok(login.rights == Rights::Own && trusts_no_other || self.own_port(login)?.is_some())
     }
 
     /// Whether a login would send what another file of this host has to a server outside of this cluster. Somebody else may have written

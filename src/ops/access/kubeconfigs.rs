@@ -154,8 +154,8 @@ impl Search<'_> {
 
     fn take(&mut self, path: &Path) {
         // A user may have put something else there since it was read.
-        let real = self.disk.real_path(path).ok().flatten();
-        let real = real.unwrap_or_else(|| path.to_path_buf());
+        let real = self.disk.real_path_within(path, self.owner);
+        let real = real.unwrap_or_else(|_| path.to_path_buf());
         if self.known.insert(real) {
             self.found.push(path.to_path_buf());
         }

@@ -127,7 +127,7 @@ enum LoginError {
     /// The API server rejects the credential or could not be asked.
     #[error("{0}")]
     NotAccepted(String),
-    /// A user's file names another API server.
+    /// It names another API server.
     #[error("it is not for this cluster")]
     OtherCluster,
 }

@@ -20,6 +20,9 @@ pub enum Files {
 /// The largest text of one node, in bytes. JSON can take 200 times as much memory.
 pub const OF_ONE: u64 = 1 << 20;
 
+/// The signer prints the manifests of all nodes in one object, and jq reads nothing of it if one is too deep.
+const DEEPEST: usize = 32;
+
 /// A request folder as text. Readers ignore other fields.
 #[derive(Debug, Deserialize, Serialize)]
 pub struct Text {
@@ -83,8 +86,20 @@ impl Text {
             let texts: Vec<String> = texts.map(|text| printable(&text)).collect();
             return Err(TextError::Failed(texts.join("; ")));
         }
-        Self::deserialize(value).map_err(|error| other(&error))
+        let text = Self::deserialize(value).map_err(|error| other(&error))?;
+        if depth(&text.manifest) > DEEPEST {
+            return Err(TextError::Other(
+                "its manifest is nested too deeply".to_owned(),
+            ));
+        }
+        Ok(text)
     }
+}
+
+fn depth(value: &Value) -> usize {
+    let inside = value.as_array().into_iter().flatten();
+    let inside = inside.chain(value.as_object().into_iter().flat_map(|all| all.values()));
+    1 + inside.map(depth).max().unwrap_or(0)
 }
 
 fn other(error: &serde_json::Error) -> TextError {

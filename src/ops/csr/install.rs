@@ -60,7 +60,7 @@ pub fn answers(
         return Err(CsrError::NoAnswers(name.to_path_buf()));
     }
     let pending = csr::pending(target)?;
-    let used = csr::used_keys(target)?;
+    let used = csr::used_keys(target, None)?;
     let (mut certs, mut refusals) = (BTreeMap::new(), Vec::new());
     for id in &ids {
         match given(files, id, &pending, &inventory) {
@@ -84,11 +84,7 @@ pub fn answers(
         refusal(id, &format!("{id}.crt is not in the folder"), hint)
     }));
     // The folder could have lost requests on the way, so the node's own list counts, too.
-    let newest = pending
-        .iter()
-        .take(1)
-        .flat_map(|own| &own.manifest.requests);
-    let open = newest.filter(|entry| !csr::is_installed(entry, &inventory));
+    let open = open_requests(target, &pending, &certs)?;
     let requests = asked.iter().flat_map(|manifest| &manifest.requests);
     let mut waiting: Vec<String> = Vec::new();
     for entry in requests.chain(open) {
@@ -105,6 +101,28 @@ pub fn answers(
     } else {
         Err(CsrError::Refused(refusals))
     }
+}
+
+/// The requests that no run has installed since: the newest ones, and those that were made together with one of the answers. An installed key
+/// says nothing, because a request can reuse it.
+fn open_requests<'a>(
+    target: &Target,
+    pending: &'a [Pending],
+    answers: &BTreeMap<String, Given>,
+) -> Result<Vec<&'a Entry>, CsrError> {
+    let is_answered = |entry: &Entry| {
+        let leaf = answers.get(&entry.id).and_then(|given| given.chain.first());
+        leaf.is_some_and(|leaf| entry.has_key_of(leaf))
+    };
+    let mut open = Vec::new();
+    for (index, Pending { manifest, .. }) in pending.iter().enumerate() {
+        if index == 0 || manifest.requests.iter().any(is_answered) {
+            let used = csr::used_keys(target, Some(manifest.at))?;
+            let all = manifest.requests.iter();
+            open.extend(all.filter(|entry| !used.contains(&entry.asks.spki_sha256)));
+        }
+    }
+    Ok(open)
 }
 
 /// Whether an answer would bring back a former key, which may have leaked.
@@ -178,6 +196,14 @@ fn given(
         return refuse(
             "answers an earlier request, and a certificate for that or a later one is in place",
             "have the newest request signed, or create another: rescue-kit csr generate --out DIR",
+        );
+    }
+    // Everybody can make a second valid ECDSA signature.
+    let is_twin = |cert: &Cert| in_place.is_some_and(|old| old.tbs() == cert.tbs() && old != cert);
+    if certs.iter().any(is_twin) {
+        return refuse(
+            "is the installed certificate with another signature",
+            "have the request signed again",
         );
     }
     let authority = inventory.authority(&entry.signer);

@@ -26,6 +26,7 @@ use crate::pki::csr::RequestError;
 use crate::pki::digest::Digest;
 use crate::pki::issue::IssueError;
 use crate::pki::name::NameError;
+use crate::pki::utc::Utc;
 use crate::plan::csr_folder::{Entry, Manifest, ManifestError};
 use crate::plan::step::KeyPlan;
 
@@ -160,7 +161,7 @@ pub fn forget_installed(target: &Target) -> Result<(), CsrError> {
             all.remove_tree(&name)?;
         }
     }
-    let used = used_keys(target)?;
+    let used = used_keys(target, None)?;
     let mut installed = BTreeSet::new();
     for pending in pending(target)? {
         for entry in &pending.manifest.requests {
@@ -190,10 +191,11 @@ fn is_installed(entry: &Entry, inventory: &Inventory) -> bool {
 }
 
 /// The digests of the public keys whose answers a run has installed, unless it was rolled back.
-fn used_keys(target: &Target) -> Result<BTreeSet<Digest>, CsrError> {
+fn used_keys(target: &Target, since: Option<Utc>) -> Result<BTreeSet<Digest>, CsrError> {
     let names = runs::run_names(target)?.into_iter();
     let all = names.filter_map(|name| runs::open_run(target, &name).ok());
     let done = all.filter(|run| journal::end(run.records()) == Some(RunEnd::Done));
+    let done = done.filter(|run| Some(run.plan.at) >= since);
     let stages = done.flat_map(|run| run.plan.phases.stage);
     Ok(stages
         .filter_map(|stage| Some(Digest::of(&stage.recipe.given.first()?.spki)))

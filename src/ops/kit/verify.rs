@@ -182,6 +182,15 @@ fn added(directory: &Path, name: &str) -> Option<Fault> {
     })
 }
 
+/// What Ansible reads without being told. A damaged directory can hide a name from its list, and FAT has a second name for a file.
+const READ_BY_ANSIBLE: [&str; 5] = [
+    "ansible.cfg",
+    "group_vars",
+    "host_vars",
+    "ansible/group_vars",
+    "ansible/host_vars",
+];
+
 /// Returns the files that are not in the list, also from the kit's own directories.
 fn extra(dir: &RunDir, listed: &[String]) -> Result<Vec<String>, StoreError> {
     let own: BTreeSet<&str> = listed
@@ -213,6 +222,14 @@ fn extra(dir: &RunDir, listed: &[String]) -> Result<Vec<String>, StoreError> {
             extra.extend(inside.filter(|file| !known(file)));
         } else if !known(&name) || !listed.contains(&*name) && dir.path().join(&name).is_symlink() {
             extra.push(name + if inside.is_some() { "/" } else { "" });
+        }
+    }
+    for name in READ_BY_ANSIBLE {
+        let is_listed = extra
+            .iter()
+            .any(|other| other.trim_end_matches('/').eq_ignore_ascii_case(name));
+        if !is_listed && dir.exists(name).unwrap_or(false) {
+            extra.push(name.to_owned());
         }
     }
     Ok(extra)

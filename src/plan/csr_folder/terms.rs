@@ -255,12 +255,13 @@ pub fn is_limited(profile: &Profile) -> bool {
 
 /// Whether a profile gives this user name to a certificate of this node.
 fn is_user(create: &Create, node: Asker, name: &str) -> bool {
+    let is_known = matches!(node, Asker::Known(_));
     let node = match node {
         // The manifest could claim the name `*`, or that of a user such as `system:kube-scheduler`.
         Asker::Claimed(node) => node.filter(|node| !node.contains(['*', ':'])),
         Asker::Known(node) => Some(node),
     };
-    // Other placeholders match any text.
+    // Other placeholders match any text, but only if the operator checks the subject.
     let mut parts = create.cn.split('{');
     let mut pattern = vec![parts.next().unwrap_or_default().to_owned()];
     for part in parts {
@@ -272,6 +273,7 @@ fn is_user(create: &Create, node: Asker, name: &str) -> bool {
                 last.push_str(node);
                 last.push_str(rest);
             },
+            _ if is_known => return false,
             _ => pattern.push(rest.to_owned()),
         }
     }
@@ -408,6 +410,14 @@ mod tests {
         ] {
             assert_eq!(is_user(create, node, name), is_right, "{name}");
         }
+    }
+
+    #[test]
+    fn a_placeholder_that_the_signer_cannot_fill_gives_a_node_no_name() {
+        let worker = builtin::load(builtin::text("kubeadm-worker").unwrap()).unwrap();
+        let mut create = worker.credential["kubelet-client"].create.clone();
+        create.cn = "system:node:{fact:hostname}".to_owned();
+        assert!(!is_user(&create, Asker::Known("w1"), "system:node:cp1"));
     }
 
     /// With other names, a tenant could stand in for the store that all of them use.
