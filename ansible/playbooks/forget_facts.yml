@@ -42,3 +42,12 @@
           | intersect(['localhost', '127.0.0.1', '::1'] + groups | list) }}
       run_once: true
       tags: always
+
+    # It has the new keys of a rotation.
+    - name: Require that the signer is a control plane
+      ansible.builtin.assert:
+        that: rescue_kit_signer in groups.control_planes | difference(groups.given_up | default([]))
+        fail_msg: rescue_kit_signer must be in control_planes, and not in given_up
+        quiet: true
+      when: rescue_kit_signer is defined
+      tags: always

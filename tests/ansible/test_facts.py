@@ -13,7 +13,11 @@ REMEMBER = "[{hosts: all, gather_facts: false, tasks: [{set_fact: {rescue_kit_bi
 
 class Names(unittest.TestCase):
     def test_a_node_does_not_choose_a_name_that_gets_the_tasks_of_another(self):
-        for name, refusal in (("cp1", "is in control_planes and in workers"), ("localhost", "give localhost another name")):
+        for name, refusal in (
+            ("cp1", "is in control_planes and in workers"),
+            ("localhost", "give localhost another name"),
+            ("w1 rescue_kit_signer=w1", "rescue_kit_signer must be in control_planes"),
+        ):
             with self.subTest(name), tempfile.TemporaryDirectory() as home:
                 pathlib.Path(home, "hosts.ini").write_text(f"[control_planes]\ncp1\n[workers]\n{name}\n")
                 words = ["ansible-playbook", "-i", "hosts.ini", COLLECTION.resolve() / "playbooks/forget_facts.yml"]

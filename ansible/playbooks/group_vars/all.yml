@@ -11,7 +11,7 @@ rescue_kit_first: "{{ rescue_kit_signer | default(groups.control_planes | reject
 rescue_kit_cas: >-
   {%- set found = namespace(files={}) -%}
   {%- for host in groups.control_planes if hostvars[host].rescue_kit_exported.files is defined -%}
-  {%- set found.files = found.files | combine(hostvars[host].rescue_kit_exported.files) -%}
+  {%- set found.files = hostvars[host].rescue_kit_exported.files | combine(found.files) -%}
   {%- endfor -%}
   {{ found.files }}
 # The plan of this host, below the directory in which Ansible was started.

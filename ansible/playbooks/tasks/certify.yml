@@ -8,6 +8,14 @@
   register: rescue_kit_requested
   when: rescue_kit_is_worker
 
+# One task signs for all, with the variables of the first host.
+- name: Require one longest validity
+  ansible.builtin.assert:
+    that: rescue_kit_max_validity | default(none) == hostvars[ansible_play_hosts[0]].rescue_kit_max_validity | default(none)
+    fail_msg: set rescue_kit_max_validity for all hosts, in [all:vars]
+    quiet: true
+  when: rescue_kit_is_worker
+
 # If it refuses the request of a node, the next task says so on that node.
 - name: Sign the requests
   rescue_kit.node.rescue_kit:
