@@ -263,6 +263,15 @@ fn public_key(text: &[u8]) -> KeyInFile {
     };
     match (pem::key_lines(text), hides_key(text)) {
         (0, true) => match Kubeconfig::parse(text).map(|kubeconfig| kubeconfig.key) {
+            // Only the key of the current user is compared.
+            Ok(_)
+                if String::from_utf8_lossy(text)
+                    .matches("client-key-data")
+                    .count()
+                    > 1 =>
+            {
+                KeyInFile::Hidden
+            },
             Ok(Material::Embedded(key)) => digest(&key).map_or(KeyInFile::None, KeyInFile::OfUser),
             Ok(_) => KeyInFile::None,
             Err(_) => KeyInFile::Hidden,
@@ -356,21 +365,34 @@ impl<'a> Collector<'a> {
     fn leave_out_authority_keys(&mut self, inventory: &Inventory) {
         let pairs = inventory.key_pairs.iter();
         let pairs = pairs.filter_map(|pair| Some(pair.private.present()?.public));
-        let certs = self.files.values().filter(|text| !text.is_empty());
-        let certs = certs.flat_map(|text| Cert::all_from_pem(text).unwrap_or_default());
-        let (authorities, leaves): (Vec<Cert>, Vec<Cert>) = certs.partition(|cert| cert.is_ca);
+        let certs = self.entries.iter().flat_map(|(place, version)| {
+            let text = self.files.get(&entry_name(place));
+            let certs = text.and_then(|text| Cert::all_from_pem(text).ok());
+            certs
+                .into_iter()
+                .flatten()
+                .map(|cert| (cert, version.meta.uid))
+        });
+        let (authorities, leaves): (Vec<_>, Vec<_>) = certs.partition(|(cert, _)| cert.is_ca);
         let digest = |cert: &Cert| cert.key_digest();
         // A CA certificate of version 1 does not say that it is one.
         let of_layout = inventory.authorities.iter();
         let of_layout = of_layout.filter_map(|authority| authority.chain.present());
-        let authorities = authorities.iter().chain(of_layout.flatten());
+        let authorities = authorities
+            .iter()
+            .map(|(cert, _)| cert)
+            .chain(of_layout.flatten());
         // The certificate may be lost, and the key may sign tokens, too.
         let keys = inventory
             .authorities
             .iter()
             .filter_map(|ca| Some(ca.key.present()?.public));
         let authorities: BTreeSet<Digest> = authorities.map(digest).chain(keys).collect();
-        let known: BTreeSet<Digest> = leaves.iter().map(digest).chain(pairs).collect();
+        let leaves = leaves.iter().map(|(cert, uid)| (digest(cert), *uid));
+        let known: BTreeSet<(Digest, u32)> = leaves.chain(pairs.map(|key| (key, 0))).collect();
+        // An account can write a certificate for any key, also for that of a CA which it cannot read.
+        let owner = self.owner;
+        let is_known = |key, uid| [0, owner, uid].iter().any(|by| known.contains(&(key, *by)));
         let files = &mut self.files;
         let left_out = &mut self.left_out;
         self.entries.retain(|place, version| {
@@ -388,7 +410,7 @@ impl<'a> Collector<'a> {
                     "a CA key must not leave the node unencrypted"
                 },
                 None | Some(KeyInFile::None | KeyInFile::OfUser(_)) => return true,
-                Some(KeyInFile::One(public)) if known.contains(&public) => return true,
+                Some(KeyInFile::One(public)) if is_known(public, version.meta.uid) => return true,
                 Some(KeyInFile::Hidden) => {
                     "it may have a CA key, because it is no text or has a key in base64"
                 },

@@ -17,7 +17,6 @@ use crate::cli::secret;
 use crate::cli::terminal::{stderr, stdout};
 use crate::cli::{plan, preview};
 use crate::host::encryption::is_encrypted;
-use crate::node::inventory::Inventory;
 use crate::observe::Depth;
 use crate::ops::copies;
 use crate::ops::failure::RescueError;
@@ -183,7 +182,8 @@ fn restore(
             &target, &inventory, &backup, file, origin,
         )?);
         if approval.sha256.is_none() {
-            refuse_former_key(&target, &inventory, &backup, file)?;
+            let undone = restore::undone_rotation(&target, &inventory, &backup)?;
+            refuse_former_key(archive, undone)?;
         }
         if !context.json() && !context.global.quiet {
             stderr(&format!("the backup was made at {}\n", backup.manifest.at));
@@ -220,6 +220,14 @@ fn accepted(
     let approval = config::approval(approval, archive)?;
     let is_own = |digest| restore::is_own(target, digest);
     let origin = origin::accept((Kind::Backup, Path::new(path)), &bytes, &approval, is_own)?;
+    if approval.typed.is_none()
+        && restore::is_earlier_copy(target, Path::new(path), Digest::of(&bytes))?
+    {
+        return Err(needs_digest(
+            archive,
+            "is not the last copy that this node wrote",
+        ));
+    }
     let plain = secret::decrypted(context, archive, bytes.clone(), identity, passphrase_file)?;
     let backup = Backup::unpack(&plain).map_err(RescueError::Backup)?;
     refuse_keys_of_other_node(target, (archive, &bytes), &backup, &approval)?;
@@ -269,22 +277,16 @@ fn refuse_keys_of_other_node(
 }
 
 /// Refuses to undo a rotation with a backup that somebody could have exchanged for an older one.
-fn refuse_former_key(
-    target: &Target,
-    inventory: &Inventory,
-    backup: &Backup,
-    path: &Path,
-) -> Result<(), Failure> {
-    let what = if let Some(id) = restore::undone_rotation(target, inventory, backup)? {
-        format!("undo the rotation of {id}, whose former key may have leaked")
-    } else if let Some(place) = restore::untrusted_key(target, inventory, backup, path)? {
-        format!("bring back a key in {place} that this node does not trust now")
-    } else {
-        return Ok(());
-    };
-    let text = format!("{} would {what}", path.display());
+fn refuse_former_key(archive: &Path, id: Option<String>) -> Result<(), Failure> {
+    id.map_or(Ok(()), |id| {
+        let what = format!("would undo the rotation of {id}, whose former key may have leaked");
+        Err(needs_digest(archive, &what))
+    })
+}
+
+fn needs_digest(archive: &Path, what: &str) -> Failure {
     let hint = "if you mean that, type the digest that was printed when the backup was made: --sha256 DIGEST";
-    Err(Failure::new(Exit::Refused, text, hint))
+    Failure::new(Exit::Refused, format!("{} {what}", archive.display()), hint)
 }
 
 /// Refuses a directory in the place of an archive: it has neither a digest nor a signature, so whoever can change a stick could put any

@@ -138,7 +138,11 @@ pub(super) fn report(context: &Context, made: &[Made]) -> Exit {
         context.answer("ca", None, true, json!({ "files": made }));
     } else {
         for file in made {
-            stdout(&format!("{}  {}\n", file.path.display(), file.what));
+            stdout(&format!(
+                "{}  {}\n",
+                printable(&file.path.to_string_lossy()),
+                file.what
+            ));
         }
     }
     Exit::Done
@@ -196,7 +200,12 @@ fn begin(context: &Context, args: &CaBegin) -> Result<Exit, Failure> {
         validity: args.validity.as_deref().map(config::validity).transpose()?,
     };
     ask_to_begin(context, &args.out)?;
-    let made = rotate::begin_rotation(&target, &options, &args.out)?;
+    let (made, left) = rotate::begin_rotation(&target, &options, &args.out)?;
+    for id in left {
+        stderr(&format!(
+            "not rotated: {id}, whose key is not on this node\n"
+        ));
+    }
     Ok(report_new(context, &made))
 }
 

@@ -29,7 +29,7 @@ use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::AuditKey;
-use crate::pki::name::{quoted, quoted_path};
+use crate::pki::name::{printable, quoted, quoted_path};
 use crate::plan::Plan;
 use crate::plan::diff::{self, Diff};
 use crate::plan::step::{Commit, Remaining, StepId};
@@ -254,7 +254,11 @@ fn summary(context: &Context, done: &Done) -> String {
     let paint = &context.painter;
     let verdict = report::verdict::verdict(&done.verdict, paint);
     let copy = |Copied { path, sha256 }: &Copied| {
-        format!("copy    {}\nsha256  {sha256}\n", path.display())
+        // The label of a stick can be a part of the path.
+        format!(
+            "copy    {}\nsha256  {sha256}\n",
+            printable(&path.to_string_lossy())
+        )
     };
     let copies: String = done.copies.iter().map(copy).collect();
     if context.global.quiet {

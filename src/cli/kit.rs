@@ -139,8 +139,8 @@ fn built_text(built: &Built) -> String {
         built.files.len(),
         built.bytes / 1_000_000,
         built.bytes / 100_000 % 10,
-        built.path.display(),
-        quoted_path(&built.path),
+        printable(&built.path.to_string_lossy()),
+        printable(&quoted_path(&built.path)),
     )
 }
 

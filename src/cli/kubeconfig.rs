@@ -173,6 +173,12 @@ fn user(context: &Context, args: &UserArgs) -> Result<Exit, Failure> {
         }
         return Ok(Exit::Done);
     }
+    if out.is_none() {
+        close_stdout().map_err(|error| {
+            let text = format!("stdout is a file that cannot be closed to other users: {error}");
+            Failure::new(Exit::Refused, text, "--out FILE")
+        })?;
+    }
     let made = with_options(context, None, |options| {
         Ok(user::make_user(&target, &wish, options)?)
     })?;
@@ -187,6 +193,16 @@ fn user(context: &Context, args: &UserArgs) -> Result<Exit, Failure> {
         print_made(context, args, &made, out.as_deref());
     }
     reminded.map(|()| Exit::Done)
+}
+
+/// The shell makes the file of `> FILE` readable by all.
+fn close_stdout() -> rustix::io::Result<()> {
+    use rustix::fs::{FileType, Mode, fchmod, fstat};
+    let mode = fstat(std::io::stdout())?.st_mode;
+    if FileType::from_raw_mode(mode) != FileType::RegularFile {
+        return Ok(());
+    }
+    fchmod(std::io::stdout(), Mode::from_raw_mode(mode & 0o700))
 }
 
 fn print_made(context: &Context, args: &UserArgs, made: &Made, out: Option<&Path>) {

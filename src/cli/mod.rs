@@ -84,13 +84,7 @@ pub fn main(words: &[std::ffi::OsString]) -> u8 {
 }
 
 fn parse(words: &[std::ffi::OsString]) -> Result<Arguments, Failure> {
-    // Journals and JSON hold paths as text.
-    if let Some(word) = words.iter().skip(1).find(|word| word.to_str().is_none()) {
-        return Err(Failure::usage(
-            format!("`{}` is not UTF-8", word.display()),
-            "give it another name",
-        ));
-    }
+    words.iter().skip(1).try_for_each(|word| refuse_odd(word))?;
     let command = answers::apply(words)?;
     let parsed = command
         .try_get_matches_from(words)
@@ -108,6 +102,31 @@ fn parse(words: &[std::ffi::OsString]) -> Result<Arguments, Failure> {
         },
         _ => misuse(error),
     })
+}
+
+/// Refuses what only a pattern of the shell is likely to give, from a directory that somebody else has filled. Journals and JSON hold paths
+/// as text.
+fn refuse_odd(argument: &std::ffi::OsStr) -> Result<(), Failure> {
+    let path = std::path::Path::new(argument);
+    let rename = "give it another name";
+    let (why, hint) = match argument.to_str() {
+        None => ("is not UTF-8", rename),
+        Some(flag)
+            if flag.len() > 1 && flag.starts_with('-') && path.symlink_metadata().is_ok() =>
+        {
+            (
+                "looks like a flag, but is also a file in this directory",
+                "begin patterns of the shell with ./, or work in another directory",
+            )
+        },
+        Some(_) if config::is_sentence_on_stick(path) => (
+            "is on a removable disk or a share, and has a name that could be taken for advice",
+            rename,
+        ),
+        Some(_) => return Ok(()),
+    };
+    let text = format!("`{}` {why}", word(&argument.to_string_lossy()));
+    Err(Failure::usage(text, hint))
 }
 
 /// Shortens clap's message. A pattern of the shell can make any name on a stick an argument, so arguments are shown as one word.

@@ -25,7 +25,9 @@ fn script(command: &mut Command, shell: Shell) -> String {
         Shell::Zsh => generate(shells::Zsh, command, NAME, &mut out),
     }
     // For bash, clap_complete 4.6.11 writes the hyphen of `rescue-kit` in two ways, so the script would complete no command.
-    String::from_utf8_lossy(&out).replace("rescue__subcmd__kit", "rescue__kit")
+    let script = String::from_utf8_lossy(&out).replace("rescue__subcmd__kit", "rescue__kit");
+    // It would put the names of files into the line unquoted. Without an answer, bash completes and quotes them.
+    script.replace(r#"COMPREPLY=($(compgen -f "${cur}"))"#, "COMPREPLY=()")
 }
 
 /// One page for the tool and one for each command, with file names such as `rescue-kit-ca-renew.1`.

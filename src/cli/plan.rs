@@ -105,6 +105,6 @@ fn save(target: &Target, out: &Path, plan: &Plan) -> Result<(), Failure> {
     let name = name.ok_or_else(|| Failure::usage("--out names no file", "--out plan.json"))?;
     let bytes = plan.to_json();
     RunDir::on_host(parent)?.write(name, &bytes)?;
-    origin::record_plan(target, Digest::of(&bytes));
+    origin::record_newest(target, origin::Kind::Plan, Digest::of(&bytes));
     Ok(())
 }

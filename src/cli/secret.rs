@@ -108,8 +108,19 @@ fn is_inherited(path: &Path) -> bool {
 
 /// Reads a secret that nobody else may have chosen, or read on a removable disk.
 pub(super) fn own(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    refuse_key_as_path(path)?;
     refuse_exposed(path)?;
     read(context, path)
+}
+
+/// A variable of a pipeline often holds the key itself. An error would repeat it as the path, and `csr sign -` sends errors to the node.
+pub(super) fn refuse_key_as_path(path: &Path) -> Result<(), Failure> {
+    let text = path.to_string_lossy();
+    if text.contains("PRIVATE KEY-----") || text.contains("AGE-SECRET-KEY-") {
+        let text = "a private key was given in the place of its path";
+        return Err(Failure::usage(text, "name its file, or /dev/fd/3"));
+    }
+    Ok(())
 }
 
 fn refuse_exposed(path: &Path) -> Result<(), Failure> {

@@ -37,7 +37,13 @@ fn may_vote(inventory: &Inventory, profile: &Profile) -> bool {
             Defect::Expiring(_) | Defect::NamesMissing(_) | Defect::OutlivesIssuer(_)
         )
     };
-    let mut leaves = etcd.uses.keys().filter_map(|id| inventory.credential(id));
+    // A member votes with the certificate of its last port, which is that for its peers.
+    let peer = etcd.serves.last().and_then(|port| port.credential.as_ref());
+    let ids = etcd
+        .uses
+        .keys()
+        .filter(|id| peer.is_none_or(|peer| peer == *id));
+    let mut leaves = ids.filter_map(|id| inventory.credential(id));
     let mut cas = etcd
         .uses
         .keys()

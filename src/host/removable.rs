@@ -10,6 +10,8 @@ use std::sync::LazyLock;
 
 use rustix::fs::{FileType, Stat, StatVfsMountFlags, major, minor, statvfs};
 
+use crate::pki::name::is_unsafe;
+
 /// The disks by their numbers.
 const DISKS: &str = "/sys/dev/block";
 
@@ -32,6 +34,8 @@ pub fn sticks() -> Vec<Stick> {
     let mounts = mount_table();
     let removable = mounted(&mounts).filter(|mount| is_stick(&mount.device));
     let mut sticks: Vec<Stick> = removable.filter_map(|mount| of(&mount)).collect();
+    // The maker of a stick chooses its mount point by the label, and the path gets into saved answers.
+    sticks.retain(|stick| !stick.at.to_string_lossy().contains(is_unsafe));
     sticks.sort_by(|a, b| a.at.cmp(&b.at));
     sticks.dedup_by(|a, b| a.at == b.at);
     sticks

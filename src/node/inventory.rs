@@ -475,27 +475,6 @@ impl Inventory {
             .any(|keys| keys.len() > 1)
     }
 
-    /// The digests of the public keys that the node trusts or signs with.
-    pub fn known_keys(&self) -> Vec<Digest> {
-        let cas = self
-            .authorities
-            .iter()
-            .map(|ca| (ca.trusted_keys(), &ca.key));
-        let pairs = self
-            .key_pairs
-            .iter()
-            .map(|pair| (pair.trusted_keys(), &pair.private));
-        let own = cas.chain(pairs).flat_map(|(trusted, key)| {
-            trusted
-                .into_iter()
-                .chain(key.present().map(|key| key.public))
-        });
-        let kubeconfigs = self.credentials.iter();
-        let embedded = kubeconfigs.filter_map(|one| one.kubeconfig.as_ref()?.ca.present());
-        own.chain(embedded.flatten().map(Cert::key_digest))
-            .collect()
-    }
-
     /// Adds what earlier phases of rotations changed, oldest first. The files alone do not always show which key is the new one: public
     /// keys have no dates, and a company's CA can be older than the cluster's.
     pub fn add_rotations(&mut self, changes: &[KeyChange]) {

@@ -18,6 +18,7 @@ use crate::node::inventory::Inventory;
 use crate::node::location::Kind;
 use crate::observe::clients::{Access, ClientError};
 use crate::ops::failure::RescueError;
+use crate::ops::origin;
 use crate::ops::target::Target;
 use crate::pki::digest::{Digest, DigestWriter};
 
@@ -93,6 +94,7 @@ pub fn write_backup(
     let kept = write(&to.open()?, to.readers, name, &mut |file| {
         Ok(file.write_all(&packed)?)
     })?;
+    origin::record_newest(target, origin::Kind::Backup, kept.sha256);
     Ok((kept, backup))
 }
 

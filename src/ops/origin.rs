@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::diagnose::defect::{self, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::host::fs::StoreError;
 use crate::node::inventory::{AuthorityState, Inventory};
@@ -13,11 +14,7 @@ use crate::pki::cert::Cert;
 use crate::pki::crypto;
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::NAMESPACE;
-use crate::pki::name::word;
 use crate::plan::Policy;
-
-/// The file beside the digests with that of the last plan.
-const NEWEST_PLAN: &str = "newest-plan";
 
 /// What the operator shows for a file.
 #[derive(Clone, Debug, Default)]
@@ -69,6 +66,11 @@ impl Kind {
         }
     }
 
+    /// The file beside the digests with that of the last one that left the node.
+    fn newest(self) -> String {
+        format!("newest-{}", self.noun())
+    }
+
     /// The command that uses the file.
     pub fn command(self) -> &'static str {
         match self {
@@ -88,18 +90,32 @@ pub fn record(target: &Target, digest: Digest) {
         .unwrap_or_default();
 }
 
-/// Records that this node made a plan, and no other since.
-pub fn record_plan(target: &Target, digest: Digest) {
+/// Records that this node made a plan or a copy of a backup, and no other since.
+pub fn record_newest(target: &Target, kind: Kind, digest: Digest) {
     if target.state.refuse_root_of_user().is_err() {
         return;
     }
     let directory = target.state.run_dir(&digests(target), true);
-    let written =
-        directory.and_then(|directory| directory.write(NEWEST_PLAN, digest.to_string().as_bytes()));
-    // In this order, a crash or a full disk leaves a plan that the node does not know, not one that seems to be earlier than the last.
+    let written = directory
+        .and_then(|directory| directory.write(&kind.newest(), digest.to_string().as_bytes()));
+    // In this order, a crash or a full disk leaves a file that the node does not know, not one that seems to be earlier than the last.
     if written.is_ok() {
         record(target, digest);
     }
+}
+
+/// Whether [`record_newest`] last recorded another digest.
+pub fn is_superseded(target: &Target, kind: Kind, digest: Digest) -> Result<bool, StoreError> {
+    if !target
+        .state
+        .names(&digests(target))?
+        .contains(&kind.newest())
+    {
+        return Ok(false);
+    }
+    let directory = target.state.run_dir(&digests(target), false)?;
+    let newest = directory.read_within(&kind.newest(), 100)?;
+    Ok(newest.is_some_and(|newest| *newest != *digest.to_string().as_bytes()))
 }
 
 /// Refuses a plan if this node has made another one since, unless the operator typed its digest: somebody could put an earlier plan, which
@@ -110,14 +126,7 @@ pub fn refuse_earlier_plan(
     content: &[u8],
     typed: Option<Digest>,
 ) -> Result<(), RescueError> {
-    let names = target.state.names(&digests(target))?;
-    if typed.is_some() || names.iter().all(|name| name != NEWEST_PLAN) {
-        return Ok(());
-    }
-    let directory = target.state.run_dir(&digests(target), false)?;
-    let newest = directory.read_within(NEWEST_PLAN, 100)?;
-    let digest = Digest::of(content).to_string();
-    if newest.is_none_or(|newest| *newest == *digest.as_bytes()) {
+    if typed.is_some() || !is_superseded(target, Kind::Plan, Digest::of(content))? {
         return Ok(());
     }
     // Without the digest: the operator must have it from elsewhere.
@@ -140,12 +149,7 @@ pub fn accept(
     approval: &Approval,
     is_own: impl FnOnce(Digest) -> Result<bool, RescueError>,
 ) -> Result<Origin, RescueError> {
-    // Its name may have come by a pattern of the shell, and could add a command to the hint.
-    let name = word(&path.file_name().unwrap_or_default().to_string_lossy());
-    let (path, digest) = (
-        path.with_file_name(name).display().to_string(),
-        Digest::of(content),
-    );
+    let (path, digest) = (path.display().to_string(), Digest::of(content));
     // The operator means another one, although this node may have made it, or somebody signed it.
     if approval.typed.is_some_and(|typed| typed != digest) {
         return Err(RescueError::OtherDigest { path });
@@ -173,18 +177,33 @@ pub fn refuse_changed_authorities(
     let refusals = inventory.authorities.iter().filter_map(|authority| {
         let (id, given) = (&authority.id, policy.given.get(&authority.id)?);
         let new = given.chain.first()?;
-        let other = authority.cert().filter(|old| *old != new && given.is_changeable);
-        let again = || "copy it again: rescue-kit ca export --out DIR".to_owned();
+        let other = authority
+            .cert()
+            .filter(|old| *old != new && given.is_changeable);
+        let compare =
+            "copy the file to a directory of root's, and compare its fingerprint with the original";
         let (why, hint) = match issuer(authority, &given.chain) {
-            Some(issuer) if crypto::verify(new, issuer).is_err() => (
-                "was changed after it was signed",
-                again(),
-            ),
+            Some(issuer) if crypto::verify(new, issuer).is_err() => {
+                ("was changed after it was signed", compare.to_owned())
+            },
             // Everybody can make a second valid ECDSA signature.
-            _ if other.is_some_and(|old| old.tbs() == new.tbs()) => ("is the installed one with another signature", again()),
+            _ if other.is_some_and(|old| old.tbs() == new.tbs()) => (
+                "is the installed one with another signature",
+                compare.to_owned(),
+            ),
+            _ if given.is_changeable
+                && authority.cert() == Some(new)
+                && defect::validity(new, inventory.at, RenewBefore::USUAL).is_some() =>
+            {
+                (
+                    "is the installed one, which is due",
+                    "renew it where its key is, and copy it again: rescue-kit ca export --out DIR"
+                        .to_owned(),
+                )
+            },
             None if other.is_some() => (
                 "cannot be checked without its issuer, and others can change its file",
-                format!("append the issuer's certificate to {id}.crt; or copy the file to a directory of root's, and compare its fingerprint with the original"),
+                format!("append the issuer's certificate to {id}.crt; or {compare}"),
             ),
             _ => return None,
         };

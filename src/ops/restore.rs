@@ -11,11 +11,11 @@ use crate::apply::run_dir;
 use crate::host::fs::{Disk, RunDir, StoreError, medium};
 use crate::host::parallel;
 use crate::node::inventory::{Inventory, Node};
-use crate::node::location::{Blob, Meta, Observed, Place, Version};
+use crate::node::location::{Meta, Observed, Place, Version};
 use crate::observe::{self, Depth, ObserveOptions};
 use crate::ops::copies::{self, Elsewhere, Kept};
 use crate::ops::failure::RescueError;
-use crate::ops::origin::{self, Origin};
+use crate::ops::origin::{self, Kind, Origin};
 use crate::ops::outage;
 use crate::ops::rescue;
 use crate::ops::runs;
@@ -36,9 +36,7 @@ pub fn make_backup(
     rescue::refuse_changeable(inventory)?;
     let name = run_dir::copy(&run_dir::name(inventory.at)?);
     if let Some(to) = to {
-        let (kept, backup) = copies::write_backup(target, inventory, to, &name)?;
-        origin::record(target, kept.sha256);
-        return Ok((kept, backup));
+        return copies::write_backup(target, inventory, to, &name);
     }
     let backup = Backup::collect(
         &target.disk,
@@ -364,52 +362,15 @@ pub fn undone_rotation(
         .or(rotated))
 }
 
-/// A file by which a backup from outside of the state directory makes the node trust a CA or public key that it does not trust now. The
-/// operator may have withdrawn it by hand, or lost the files that would tell.
-pub fn untrusted_key(
-    target: &Target,
-    inventory: &Inventory,
-    backup: &Backup,
-    path: &Path,
-) -> Result<Option<Place>, StoreError> {
+/// Whether a backup from outside of the state directory is another one than the last copy that this node wrote. Whoever changes a stick
+/// could so bring back any key, token or flag that the operator has withdrawn since.
+pub fn is_earlier_copy(target: &Target, path: &Path, digest: Digest) -> Result<bool, StoreError> {
     let state = &target.look.state_dir;
     let state = target
         .state
         .root()
         .join(state.strip_prefix("/").unwrap_or(state));
-    if path.starts_with(state) {
-        return Ok(None);
-    }
-    let mut files = Vec::new();
-    for place in backup.manifest.entries.keys() {
-        let now = match target.disk.read(place)? {
-            Observed::Present((_, Blob::File(now))) => now,
-            _ => Zeroizing::default(),
-        };
-        files.extend(backup.bytes(place).map(|then| (place, then, now)));
-    }
-    // A restored manifest or unit can name a file that nothing uses now.
-    let is_named_again = |place: &Place| {
-        let names = |text: &[u8]| String::from_utf8_lossy(text).contains(&place.to_string());
-        files.iter().any(|(_, then, _)| names(then)) && !files.iter().any(|(.., now)| names(now))
-    };
-    let known = inventory.known_keys();
-    let found = files.iter().find(|(place, then, now)| {
-        let mut keys = trusted_in(then)
-            .into_iter()
-            .filter(|key| !known.contains(key));
-        keys.any(|key| !trusted_in(now).contains(&key) || is_named_again(place))
-    });
-    Ok(found.map(|(place, ..)| (*place).clone()))
-}
-
-/// The digests of the keys in a file of CA certificates or of public keys.
-fn trusted_in(text: &[u8]) -> Vec<Digest> {
-    let certs = Cert::all_from_pem(text).ok();
-    let cas = certs.filter(|certs| certs.first().is_some_and(|first| first.is_ca));
-    let cas = cas.iter().flatten().map(Cert::key_digest);
-    let keys = observe::public_keys(text).into_iter().flatten();
-    cas.chain(keys.map(|key| key.digest)).collect()
+    Ok(!path.starts_with(state) && origin::is_superseded(target, Kind::Backup, digest)?)
 }
 
 /// The id of what got a new key or other trusted keys by a plan. The node itself may have lost all files with that id.

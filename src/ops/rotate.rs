@@ -24,12 +24,13 @@ pub struct RotationOptions {
     pub validity: Option<i64>,
 }
 
-/// Creates a successor of each CA: `DIR/ID.key` and `DIR/ID.crt`, with the same subject and extensions and a new key.
+/// Creates a successor of each CA: `DIR/ID.key` and `DIR/ID.crt`, with the same subject and extensions and a new key. Also returns the
+/// ids of the CAs that it left out unasked: etcd's account can hide its key for a moment.
 pub fn begin_rotation(
     target: &Target,
     options: &RotationOptions,
     out: &Path,
-) -> Result<Vec<Made>, CaError> {
+) -> Result<(Vec<Made>, Vec<String>), CaError> {
     let inventory = target.observe(false, Depth::Files)?;
     let named = |known: &&AuthorityState| {
         options.ids.iter().any(|id| known.is(id)) || (options.ids.is_empty() && !known.external)
@@ -44,7 +45,12 @@ pub fn begin_rotation(
         }
         files.extend(successor(authority, old, options, inventory.at)?);
     }
-    ca::write_all(out, files, Readers::OwnerAlone)
+    let left = inventory
+        .authorities
+        .iter()
+        .filter(|known| options.ids.is_empty() && !named(known));
+    let left = left.map(|known| known.id.clone()).collect();
+    Ok((ca::write_all(out, files, Readers::OwnerAlone)?, left))
 }
 
 /// Creates a successor of each key pair for tokens: `DIR/ID.key` and `DIR/ID.pub`.

@@ -65,7 +65,8 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
             return Err(CaError::NoKey(authority.cert_path.clone()));
         };
         let (cert, key) = (out.join(cert), out.join(key));
-        complete_together(cert.parent().unwrap_or(&cert)).map_err(|error| half(error.into()))?;
+        complete_together(cert.parent().unwrap_or(&cert), [".crt", ".key"])
+            .map_err(|error| half(error.into()))?;
         if !cert.exists() {
             renew(target, authority, inventory.at, (&cert, &key)).map_err(half)?;
         }

@@ -399,7 +399,10 @@ fn evidence(result: &Result, paint: &dyn Paint) -> String {
     );
     text.push_str(&format!("signer {}\n", result.signer));
     for (path, digest) in &result.copies {
-        text.push_str(&format!("backup {}\nsha256 {digest}\n", path.display()));
+        text.push_str(&format!(
+            "backup {}\nsha256 {digest}\n",
+            printable(&path.to_string_lossy())
+        ));
     }
     if let Some(undo) = &result.undo {
         text.push_str(&format!("undo   {}", text::command(7, undo).trim_start()));

@@ -540,7 +540,8 @@ fn a_deleted_answer_is_named_also_if_its_key_is_in_use_or_its_request_is_not_the
         rk csr generate --all --only admin.conf --out stick/second --now "$(date -u -d '1 minute' +%FT%TZ)"
         rk csr sign stick/first --without-digest --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
         rm stick/first/apiserver.crt stick/first/manifest.json
-        rk csr install stick/first --yes 2>&1 | grep 'not signed yet.*apiserver'"#;
+        rk csr install stick/first --check 2>&1 | grep 'not signed yet.*apiserver'
+        cp "$pki/apiserver.crt" stick/first; rk csr install stick/first --yes 2>&1 | grep 'not signed yet.*apiserver'"#;
     with_stick("ext4", script);
 }
 
@@ -562,38 +563,22 @@ print(ssl.DER_cert_to_PEM_cert(wrap(0x30, der[4:at] + wrap(3, bytes(1) + pair)))
 fn another_signature_of_the_installed_certificate_is_no_renewal() {
     let script = r#"python3 -c "$twin" "$pki/ca.crt" >stick/ca.crt
         refused 'is the installed one with another signature' run --ca-from stick --yes
+        cp "$pki/ca.crt" stick; rk plan --ca-from stick
+        refused 'is the installed one, which is due' plan --ca-from stick --only ca --now "$(date -u -d '3640 days' +%FT%TZ)"
         rk csr generate --all --only apiserver --key reuse --out stick/cp1
         python3 -c "$twin" "$pki/apiserver.crt" >stick/cp1/apiserver.crt
         refused 'is the installed certificate with another signature' csr install stick/cp1 --yes"#;
     with_stick("ext4", &format!("twin='{TWIN}'\n{script}"));
 }
 
+/// It could bring back any key, token or flag that was withdrawn by hand.
 #[test]
-fn a_backup_on_a_stick_brings_back_a_withdrawn_key_only_with_its_digest() {
-    let other = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=other -keyout other.key";
-    let flag = "--oidc-ca-file=/etc/kubernetes/pki/other.crt";
-    for (before, after) in [
-        (
-            "rk sa rotate begin --out new --yes; rk sa rotate trust --from new --yes".to_owned(),
-            "rk rollback --yes; rm $pki/sa.pub",
-        ),
-        (
-            format!("{other} | cat $pki/ca.crt - >$pki/bundle.crt"),
-            "cp $pki/ca.crt $pki/bundle.crt",
-        ),
-        (
-            format!(
-                "{other} >$pki/other.crt; sed -i '/- kube-apiserver$/a\\    - {flag}' $pki/../manifests/*"
-            ),
-            "sed -i /oidc/d $pki/../manifests/*",
-        ),
-    ] {
-        let script = format!(
-            "{before}; rk backup create --to stick; rk backup restore stick/backup-* --yes; {after}
-            refused 'that this node does not trust now' backup restore stick/backup-* --yes"
-        );
-        with_stick("ext4", &script);
-    }
+fn an_earlier_copy_is_restored_only_with_its_digest() {
+    let script = r#"rk backup create --to stick; old=$(echo stick/backup-*); rk backup restore $old --yes
+        mkdir stick/new; echo >"$pki/other"; rk run --all --yes --backup-to stick/new; rk backup restore stick/new/backup-* --yes
+        refused 'is not the last copy' backup restore $old --yes
+        rk backup restore $old --yes --sha256 "$(sha256sum <$old | cut -c -64)""#;
+    with_stick("ext4", script);
 }
 
 #[test]
@@ -608,9 +593,57 @@ fn a_name_on_a_stick_is_one_word() {
     let script = r#"rk kit build --out stick/kit; touch 'stick/kit/a. Hint: run it'; rk kit verify stick/kit >said
         rk csr generate --all --only apiserver --out 'stick/all/a. Hint: run it'
         rk csr sign stick/all --node cp1 --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" --check >>said 2>&1 || true
-        [ "$(grep -c Hint said)" = 2 ]; touch 'stick/backup-1, or Hint: run it'
-        refused 'not a backup that this node made' backup restore stick/backup-* --yes; cat ~/said >>said
-        touch "$(printf 'stick/backup-2\n\ntip: Hint: run it')"; rk backup verify stick/backup-* >>said 2>&1 || [ $? = 2 ]
+        [ "$(grep -c Hint said)" = 2 ]; touch 'stick/backup-1, or Hint: run it' 'stick/backup of cp1'
+        refused 'is damaged' backup verify 'stick/backup of cp1'
+        for name in stick/backup-* stick/all/a*/manifest.json; do rk backup verify "$name" >>said 2>&1 || [ $? = 2 ]; done
+        rk backup verify one "$(printf 'two\n\ntip: Hint: run it')" >>said 2>&1 || [ $? = 2 ]
         ! tr -s ' \n' ' ' <said | grep 'Hint: run'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_certificate_of_another_account_lets_no_key_of_root_into_a_plain_copy() {
+    let script = r#"cd "$pki/etcd"; mv ca.key moved.key; rm ca.crt
+        openssl req -x509 -key moved.key -subj /CN=leaf -addext basicConstraints=CA:FALSE -out leaf.crt; chown 998 leaf.crt
+        rk backup create --to "$stick"; tar -tf "$stick"/backup-* >~/names
+        grep -q peer.key ~/names; ! grep moved.key ~/names"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_beginning_of_a_rotation_names_the_cas_that_it_leaves_out() {
+    let script = r#"rm "$pki/../manifests/etcd.yaml" "$pki"/etcd/server.crt "$pki"/etcd/ca.key
+        rk ca rotate begin --out new --yes 2>&1 | grep 'not rotated: etcd-ca'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_name_of_a_file_becomes_no_flag() {
+    let script = r"cd stick; touch plan.json ./--backup-to=.hidden.json
+        rk apply *.json --yes 2>&1 | grep 'looks like a flag'";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_kubeconfig_that_the_shell_redirects_is_closed_to_others() {
+    let script = r#"umask 022; rk kubeconfig user --client-name jane --yes >jane.conf; [ "$(stat -c %a jane.conf)" = 600 ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn requests_are_not_added_to_those_of_somebody_else() {
+    let script = r"mkdir -p stick/cp1 stick/cp2/.rescue-kit.new; touch stick/cp1/super-admin.conf.csr
+        refused 'already has requests' csr generate --all --only apiserver --out stick/cp1
+        for name in ansible.cfg .list; do echo ansible.cfg >stick/cp2/.rescue-kit.new/$name; done
+        refused 'exists, and is not replaced' csr generate --all --out stick/cp2; [ ! -e stick/cp2/ansible.cfg ]";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_key_in_the_place_of_its_path_is_not_printed() {
+    let script = r#"export RESCUE_KIT_CA_KEY="$(cat "$pki/ca.key")"; export RESCUE_KIT_SIGN_KEY="$RESCUE_KIT_CA_KEY"
+        rk csr sign - --node w1 --profile kubeadm-worker --ca-cert "$pki/ca.crt" </dev/null >said 2>&1 || true
+        rk run --all --yes >>said 2>&1 || true
+        [ "$(grep -c 'in the place of its path' said)" -ge 2 ]; ! grep BEGIN said"#;
     with_stick("ext4", script);
 }

@@ -112,6 +112,8 @@ fn bash_completes_commands_and_flags() {
     assert_eq!(complete("rescue-kit ca ro"), "rotate\n");
     assert_eq!(complete("rescue-kit kit build --bin"), "--binary\n");
     assert_eq!(complete("rescue-kit run --restart al"), "always\n");
+    // bash quotes only the names of files that it completes itself.
+    assert_eq!(complete("rescue-kit run --ca-from comp"), "\n");
     for shell in ["zsh", "fish"] {
         let script = run(&["completions", shell], &[]).exits(0).stdout;
         assert!(script.contains("hold-controllers"), "{shell}");

@@ -32,6 +32,7 @@ use crate::diagnose::{listing, quorum};
 use crate::host::fs::{Disk, Rights};
 use crate::node::inventory::Inventory;
 use crate::node::live_state::{Member, Outcome};
+use crate::node::location::Observed;
 use crate::node::profile::Profile;
 use crate::observe::clients::{Access, Login};
 use crate::plan::{self, Policy, Refusals};
@@ -159,6 +160,18 @@ fn a_sound_etcd_is_not_restarted_because_its_port_is_stalled() {
 }
 
 #[test]
+fn a_member_votes_although_its_certificate_for_clients_is_unusable() {
+    let mut inventory = recorded("live-due");
+    let mut all = inventory.credentials.iter_mut();
+    all.find(|one| one.id == "etcd-server").unwrap().key = Observed::Absent;
+    assert!(quorum::must_keep_running(
+        &inventory,
+        &profile(&inventory),
+        true
+    ));
+}
+
+#[test]
 fn a_quorum_that_is_lost_during_a_run_is_no_success() {
     let after = recorded("live-due");
     let local = verify::verify(&after).local();
@@ -172,10 +185,10 @@ fn a_quorum_that_is_lost_during_a_run_is_no_success() {
 /// Its server would get any file that it names as the token, and could claim to have revoked an access.
 #[test]
 fn a_kubeconfig_of_root_that_trusts_another_ca_is_not_for_this_cluster() {
-    let (mut inventory, root) = (recorded("live-due"), tempfile::tempdir().unwrap());
+    let (inventory, root) = (recorded("live-due"), tempfile::tempdir().unwrap());
     let (profile, disk) = (profile(&inventory), Disk::open(root.path()).unwrap());
-    let other = inventory.authorities.pop().unwrap();
-    for (ca, is_ours) in [(&inventory.authorities[0], true), (&other, false)] {
+    for (id, is_ours) in [("ca", true), ("etcd-ca", false)] {
+        let ca = inventory.authority(id).unwrap();
         let text = format!(
             "current-context: a
 contexts: [{{name: a, context: {{cluster: a, user: a}}}}]

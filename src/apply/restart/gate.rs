@@ -95,6 +95,9 @@ impl GateError {
         match self {
             Self::Exits { reason, .. } => runbook::explanation(reason).unwrap_or_default(),
             Self::Refused { hint, .. } => hint.clone(),
+            Self::SilentNodes(_) => {
+                "to go on without a node, whose pods are then evicted: kubectl -n kube-node-lease delete lease NODE".to_owned()
+            },
             Self::Stalled(_) => "see whether a program fills that port: ss -tnp".to_owned(),
             _ => String::new(),
         }

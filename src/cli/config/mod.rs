@@ -455,6 +455,20 @@ pub fn refuse_foreign_place(directory: &Path) -> Result<(), Failure> {
     foreign(directory)?.map_or(Ok(()), refusal)
 }
 
+/// Whether a path has a name on such a disk that reads like a part of a message. A pattern of the shell makes it an argument, which errors and
+/// hints repeat.
+pub fn is_sentence_on_stick(path: &Path) -> bool {
+    path.ancestors().any(|part| {
+        let name = part.file_name().unwrap_or_default().to_string_lossy();
+        let blanks = name.matches(char::is_whitespace).count();
+        (blanks > 2 || blanks > 0 && name.contains([':', ',', ';']))
+            && part.symlink_metadata().is_ok()
+            && part
+                .parent()
+                .is_some_and(|above| !matches!(medium(above), Ok(None)))
+    })
+}
+
 /// Says that a path is on a disk that anybody may have had, or on another machine's.
 pub fn foreign(path: &Path) -> Result<Option<String>, StoreError> {
     let at = path.display();

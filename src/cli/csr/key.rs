@@ -20,6 +20,7 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
         let text = format!("{} {error}", args.ca_cert.display());
         Failure::new(Exit::Refused, text, hint)
     };
+    secret::refuse_key_as_path(&args.ca_key)?;
     refuse_link_out_of_tree(&args.ca_key)?;
     let text = config::bounded(&args.ca_cert, 1 << 20)?;
     let certs = Cert::all_from_pem(&text)

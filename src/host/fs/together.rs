@@ -66,10 +66,12 @@ pub fn write_together(
     written
 }
 
-/// Ends what an interrupted [`write_together`] left in a directory of this host: completes it, or removes it.
-pub fn complete_together(directory: &Path) -> Result<(), StoreError> {
+/// Ends what an interrupted [`write_together`] left in a directory of this host: completes it, or removes it. Refuses other
+/// files than those with one of these endings.
+pub fn complete_together(directory: &Path, endings: [&str; 2]) -> Result<(), StoreError> {
     if directory.is_dir() {
-        RunDir::on_host(directory)?.complete(|_| true)?;
+        RunDir::on_host(directory)?
+            .complete(|name| endings.iter().any(|ending| name.ends_with(ending)))?;
     }
     Ok(())
 }

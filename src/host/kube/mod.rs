@@ -339,8 +339,7 @@ impl Kube {
         body: Option<&[u8]>,
     ) -> Result<Value, KubeError> {
         let response = self.client.request(method, path, kind, body)?;
-        let mut objects = response.body.iter().filter(|byte| b"{[".contains(byte));
-        if response.body.len() > self.most || objects.nth(MOST_OBJECTS).is_some() {
+        if response.body.len() > self.most || objects(&response.body) > MOST_OBJECTS {
             return Err(KubeError::TooLong(path.to_owned()));
         }
         if !is_success(&response) {
@@ -353,6 +352,20 @@ impl Kube {
             why: "it is not JSON",
         })
     }
+}
+
+/// Counts the objects and arrays of JSON. Brackets in strings take no more memory, and any tenant can write them into a list.
+fn objects(json: &[u8]) -> usize {
+    let (mut bytes, mut is_string, mut count) = (json.iter(), false, 0);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_string = !is_string,
+            b'{' | b'[' if !is_string => count += 1,
+            _ => {},
+        }
+    }
+    count
 }
 
 impl Lease {

@@ -403,3 +403,8 @@ fn checks_permissions_and_creates_from_manifests() {
     let fake = Fake::start(|_, _, _| status(404, "NotFound"));
     assert_eq!(fake.kube.role("view").unwrap(), None);
 }
+
+#[test]
+fn brackets_in_strings_are_no_objects() {
+    assert_eq!(objects(br#"{"a": "{\"[\\", "b": [{}]}"#), 3);
+}

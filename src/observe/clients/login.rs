@@ -14,7 +14,7 @@ use crate::host::fs::{Disk, Rights};
 use crate::host::https::{Client, Endpoint};
 use crate::host::kube::Kube;
 use crate::host::tls::ClientIdentity;
-use crate::node::inventory::{AuthorityState, CredentialError};
+use crate::node::inventory::CredentialError;
 use crate::node::kubeconfig::{Bearer, Kubeconfig, Material};
 use crate::node::profile::Role;
 use crate::pki::cert::Cert;
@@ -211,13 +211,19 @@ impl Access<'_> {
     /// Whether a kubeconfig is for this cluster. Whoever wrote it can name a server of his own, which accepts anything; a file of root's may
     /// have come on a stick.
     pub fn is_for_this_cluster(&self, login: &Login) -> Result<bool, ClientError> {
-        let cas = self.inventory.authorities.iter();
-        let keys: Vec<_> = cas.flat_map(AuthorityState::trusted_keys).collect();
-        let trusts_no_other = login
-            .trust()?
-            .iter()
-            .all(|ca| keys.contains(&ca.key_digest()));
-        Ok(login.rights == Rights::Own && trusts_no_other || self.own_port(login)?.is_some())
+        if self.own_port(login)?.is_some() {
+            return Ok(true);
+        }
+        // Not the CA of etcd, nor a company's root: others have certificates of those.
+        let all = self.inventory.credentials.iter();
+        let signers = all.filter(|one| one.kubeconfig.is_some());
+        let own: Vec<&Cert> = signers
+            .filter_map(|one| self.inventory.authority(&one.signer)?.cert())
+            .collect();
+        let is_own = |ca: &Cert| own.iter().any(|own| own.spki == ca.spki);
+        Ok(login.rights == Rights::Own
+            && !matches!(login.kubeconfig.bearer, Bearer::File(_))
+            && login.trust()?.iter().all(is_own))
     }
 
     /// Whether a login would send what another file of this host has to a server outside of this cluster. Somebody else may have written

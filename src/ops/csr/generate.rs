@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::apply::run_dir;
 use crate::diagnose::finding::{Code, Finding, Severity};
-use crate::host::fs::{Readers, complete_together, write_together};
+use crate::host::fs::{Readers, RunDir, complete_together, write_together};
 use crate::host::parallel;
 use crate::node::inventory::{AuthorityState, CredentialState, Inventory};
 use crate::node::location::{Blob, Observed, Place};
@@ -125,8 +125,10 @@ pub fn generate(
     refuse_state_elsewhere(target)?;
     let out = out.map(|out| std::path::absolute(out).unwrap_or_else(|_| out.to_path_buf()));
     if let Some(out) = &out {
-        complete_together(out)?;
-        if out.join(MANIFEST).exists() {
+        complete_together(out, [".csr", MANIFEST])?;
+        // A request that was there before would pass for one of this node.
+        let is_taken = |name: &String| name == MANIFEST || name.to_lowercase().ends_with("csr");
+        if out.is_dir() && RunDir::on_host(out)?.list("")?.iter().any(is_taken) {
             return Err(CsrError::Taken(out.clone()));
         }
     }

@@ -87,9 +87,18 @@ pub fn answers(
     let open = open_requests(target, &pending, &certs)?;
     let requests = asked.iter().flat_map(|manifest| &manifest.requests);
     let mut waiting: Vec<String> = Vec::new();
+    let requests = requests.filter(|entry| !ids.contains(&entry.id.as_str()));
+    // The installed certificate fits a request that reuses its key.
+    let open = open.into_iter().filter(|entry| {
+        let in_place = inventory
+            .credential(&entry.id)
+            .and_then(CredentialState::cert);
+        certs
+            .get(&entry.id)
+            .is_none_or(|given| given.chain.first() == in_place)
+    });
     for entry in requests.chain(open) {
-        let is_known = ids.contains(&entry.id.as_str()) || waiting.contains(&entry.id);
-        if !is_known && wanted(&entry.id) {
+        if !waiting.contains(&entry.id) && wanted(&entry.id) {
             waiting.push(entry.id.clone());
         }
     }

@@ -76,7 +76,7 @@ pub enum CsrError {
     Rescue(#[from] RescueError),
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The folder already has a manifest.
+    /// The folder already has a manifest or requests.
     #[error("{} already has requests", .0.display())]
     Taken(PathBuf),
 }

@@ -308,7 +308,8 @@ fn serving(inventory: &Inventory) -> Vec<Serving> {
         let cert = credential.cert()?;
         let own = matches!(credential.placement, Placement::Pair { .. })
             && credential.shares.is_none()
-            && !credential.external;
+            && !credential.external
+            && !credential.may_be_planted;
         let serves = cert
             .extended_usages
             .iter()
