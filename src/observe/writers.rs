@@ -105,10 +105,10 @@ impl Writers<'_> {
     pub(super) fn may_have_planted(self, ca: &AuthorityState) -> bool {
         match ca.cert().filter(|_| ca.pairs() == Some(true)) {
             None => self.has_other(&ca.key_path),
-            // Everybody can put the CA's public key into a certificate.
+            // Everybody can put the CA's public key into a certificate, and a tenant can change his Secrets.
             Some(cert) => {
                 cert.self_issued()
-                    && self.has_other(&ca.cert_path)
+                    && (self.disk.has_secrets() || self.has_other(&ca.cert_path))
                     && crypto::verify(cert, cert).is_err()
             },
         }

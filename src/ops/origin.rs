@@ -183,9 +183,10 @@ pub fn refuse_changed_authorities(
         let compare =
             "copy the file to a directory of root's, and compare its fingerprint with the original";
         let (why, hint) = match issuer(authority, &given.chain) {
-            Some(issuer) if crypto::verify(new, issuer).is_err() => {
-                ("was changed after it was signed", compare.to_owned())
-            },
+            Some(issuer) if crypto::verify(new, issuer).is_err() => (
+                "was changed after it was signed",
+                "copy it again: rescue-kit ca export --out DIR".to_owned(),
+            ),
             // Everybody can make a second valid ECDSA signature.
             _ if other.is_some_and(|old| old.tbs() == new.tbs()) => (
                 "is the installed one with another signature",

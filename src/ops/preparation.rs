@@ -142,10 +142,11 @@ pub(super) fn preflight(target: &Target, plan: &Plan, backup: u64) -> Result<(),
 
 /// The times of the directories in which the plan replaces files, by real path.
 pub(super) fn directories(target: &Target, plan: &Plan) -> Result<Directories, RescueError> {
+    let owner = target.disk.owner_of_layout(&target.profile.anchor)?;
     let mut times = BTreeMap::new();
     for commit in &plan.phases.commit {
         let at = match &commit.at {
-            Place::File(path) => target.disk.real_path(path)?.unwrap_or_else(|| path.clone()),
+            Place::File(path) => target.disk.real_path_within(path, owner)?,
             Place::Entry(path) => path.clone(),
         };
         times.extend(nearest(target, at.parent())?);

@@ -285,6 +285,10 @@ fn in_cluster(
     if matches!(login.kubeconfig.bearer, Bearer::File(_)) {
         return Err(unusable(ClientError::TokenFile));
     }
+    // Hints name it for kubectl, which would run the program.
+    if login.kubeconfig.exec {
+        return Err(unusable(ClientError::Exec));
+    }
     let kube = login.kube(TIMEOUT).map_err(unusable)?;
     let id = cluster_id(&login).map_err(unusable)?;
     let built_in = || builtin::names().map(|name| ProfileChoice::Named(name.to_owned()));

@@ -24,8 +24,9 @@ pub(super) fn why_unable_to_sign(
     let Some(first) = defects.first() else {
         if is_foreign(authority, inventory) {
             let why = "signed none of this node's certificates: it belongs to another cluster";
-            let remedy = Remedy::from("put this cluster's own CA back")
-                .or("remove the certificates that this CA did not sign");
+            let remedy =
+                Remedy::from("put this cluster's own CA back, as the owner of its directory")
+                    .or("remove the certificates that this CA did not sign");
             return Some((Code::CaUnusable, about(cert, why.to_owned()), remedy));
         }
         let why = "has its key elsewhere";

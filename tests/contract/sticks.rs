@@ -582,9 +582,11 @@ fn an_earlier_copy_is_restored_only_with_its_digest() {
 }
 
 #[test]
-fn a_kubeconfig_of_a_management_cluster_names_no_token_file() {
+fn a_kubeconfig_of_a_management_cluster_names_no_token_file_and_no_program() {
     let script = r#"sed 's,client-key-data: .*,tokenFile: /etc/shadow,' "$pki/../admin.conf" >home/config
-        refused 'it has a tokenFile' inspect --kubeconfig home/config --tenant a"#;
+        refused 'it has a tokenFile' inspect --kubeconfig home/config --tenant a
+        sed '/client-key-data/a\    exec: {command: x, apiVersion: client.authentication.k8s.io/v1, interactiveMode: Never}' "$pki/../admin.conf" >home/config
+        refused 'an exec plugin' inspect --kubeconfig home/config --tenant a"#;
     with_stick("ext4", script);
 }
 
@@ -645,5 +647,21 @@ fn a_key_in_the_place_of_its_path_is_not_printed() {
         rk csr sign - --node w1 --profile kubeadm-worker --ca-cert "$pki/ca.crt" </dev/null >said 2>&1 || true
         rk run --all --yes >>said 2>&1 || true
         [ "$(grep -c 'in the place of its path' said)" -ge 2 ]; ! grep BEGIN said"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_node_that_never_trusted_the_new_key_has_not_dropped_the_former() {
+    let script = r"rk ca rotate begin --out new --yes; rk sa rotate begin --out new --yes
+        refused 'is not the new CA' ca rotate drop --from new --yes
+        refused 'does not trust the new key' sa rotate drop --from new --yes";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_bar_of_progress_prints_no_escape_sequence_of_a_name() {
+    let script = r#"name=$(printf '%s/\033]52;x' "$pki"); echo a >"$name"; rk backup create; rm "$name"
+        python3 -c 'import pty, sys; pty.spawn(sys.argv[1:])' env TERM=xterm "$binary" backup restore root/var/lib/rescue-kit/backups/* --yes >said
+        [ -e "$name" ]; grep -q 'replaced .*52;x' said; ! grep "$(printf '\033]52')" said"#;
     with_stick("ext4", script);
 }

@@ -238,6 +238,8 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
         if path.try_exists().is_ok_and(|exists| !exists) {
             continue;
         }
+        // Before it is read: a stick can disconnect itself afterwards.
+        let is_changeable = refuse_changeable(&path).is_err();
         let bytes = bounded(&path, 1 << 20)?;
         if pem::key_lines(&bytes) > 0 {
             let text = format!(
@@ -259,7 +261,7 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
             Given {
                 chain,
                 key: None,
-                is_changeable: refuse_changeable(&path).is_err(),
+                is_changeable,
             },
         );
     }

@@ -130,11 +130,11 @@ impl Progress {
             Event::Placed {
                 at,
                 way: Direction::Forward,
-            } => ("replaced", at.to_string()),
+            } => ("replaced", printable(&at.to_string())),
             Event::Placed {
                 at,
                 way: Direction::Back,
-            } => ("put_back", at.to_string()),
+            } => ("put_back", printable(&at.to_string())),
         };
         if self.mode == Mode::Json && !matches!(event, Event::Working(_)) {
             let line = serde_json::json!({ "event": what, "subject": subject });

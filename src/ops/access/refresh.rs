@@ -236,7 +236,8 @@ fn refresh_one(
                     .map_err(|error| unrecorded(name, error))?;
             },
             Err(error) => {
-                (copied.state, copied.why) = (CopyState::Failed, error.to_string());
+                let why = format!("{error}; its owner may have read the new key");
+                (copied.state, copied.why) = (CopyState::Failed, why);
             },
         }
     }

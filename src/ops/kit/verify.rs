@@ -183,7 +183,8 @@ fn added(directory: &Path, name: &str) -> Option<Fault> {
 }
 
 /// What Ansible reads without being told. A damaged directory can hide a name from its list, and FAT has a second name for a file.
-const READ_BY_ANSIBLE: [&str; 5] = [
+const READ_BY_ANSIBLE: [&str; 6] = [
+    "ansible/ansible.cfg",
     "ansible.cfg",
     "group_vars",
     "host_vars",

@@ -358,6 +358,14 @@ impl OnNode<'_> {
     fn drop(&self, successor: Option<&Successor>) -> Result<RotationChange, Finding> {
         let refuse = |text: String, hint: &str| Err(refusal(self.authority, &text, hint));
         if self.generations.other.is_empty() {
+            let key = self.generations.signing[0].key_digest();
+            if successor.is_some_and(|new| new.chain[0].key_digest() != key) {
+                let hint = "begin with the first phase: rescue-kit ca rotate trust --from DIR";
+                return refuse(
+                    "is not the new CA, and the only one that is trusted".to_owned(),
+                    hint,
+                );
+            }
             return Ok(self.distrust_others());
         }
         let stays = self.remaining(successor)?;

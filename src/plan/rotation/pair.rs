@@ -45,7 +45,7 @@ pub(in crate::plan) fn turn(
             let keys = pair.public_keys.iter().chain([&new.public]);
             Ok(trusting(pair, keys, "verifies with both keys"))
         },
-        (Phase::Sign, Some(new)) if !is_known(new) => refuse(
+        (Phase::Sign | Phase::Drop, Some(new)) if !is_known(new) => refuse(
             "cannot be replaced yet, because the API server does not trust the new key",
             "on every control plane first: rescue-kit sa rotate trust --from DIR",
         ),
