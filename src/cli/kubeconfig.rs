@@ -12,7 +12,7 @@ use crate::cli::error::Failure;
 use crate::cli::execution::ask;
 use crate::cli::exit::Exit;
 use crate::cli::granted::{absolute, new_kubeconfig, refuse_taken, with_options, write_calendar};
-use crate::cli::terminal::{document, stderr, stdout};
+use crate::cli::terminal::{document, make_stdout_private, stderr, stdout};
 use crate::diagnose::defect::RenewBefore;
 use crate::ops::access;
 use crate::ops::access::refresh;
@@ -174,7 +174,7 @@ fn user(context: &Context, args: &UserArgs) -> Result<Exit, Failure> {
         return Ok(Exit::Done);
     }
     if out.is_none() {
-        close_stdout().map_err(|error| {
+        make_stdout_private().map_err(|error| {
             let text = format!("stdout is a file that cannot be closed to other users: {error}");
             Failure::new(Exit::Refused, text, "--out FILE")
         })?;
@@ -193,16 +193,6 @@ fn user(context: &Context, args: &UserArgs) -> Result<Exit, Failure> {
         print_made(context, args, &made, out.as_deref());
     }
     reminded.map(|()| Exit::Done)
-}
-
-/// The shell makes the file of `> FILE` readable by all.
-fn close_stdout() -> rustix::io::Result<()> {
-    use rustix::fs::{FileType, Mode, fchmod, fstat};
-    let mode = fstat(std::io::stdout())?.st_mode;
-    if FileType::from_raw_mode(mode) != FileType::RegularFile {
-        return Ok(());
-    }
-    fchmod(std::io::stdout(), Mode::from_raw_mode(mode & 0o700))
 }
 
 fn print_made(context: &Context, args: &UserArgs, made: &Made, out: Option<&Path>) {

@@ -8,6 +8,8 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::sync::OnceLock;
 
+use rustix::fs::{FileType, Mode, fchmod, fstat};
+
 use crate::pki::name::{is_unsafe, visible};
 use crate::report::text::{Paint, Tone};
 
@@ -88,6 +90,15 @@ pub fn document(text: &str) {
             LOST.get_or_init(|| error);
         },
     }
+}
+
+/// Closes the file of `> FILE` to other users: the shell makes it readable by all.
+pub fn make_stdout_private() -> rustix::io::Result<()> {
+    let mode = fstat(io::stdout())?.st_mode;
+    if FileType::from_raw_mode(mode) != FileType::RegularFile {
+        return Ok(());
+    }
+    fchmod(io::stdout(), Mode::from_raw_mode(mode & 0o700))
 }
 
 /// Why stdout did not take all data, such as a full disk behind `> file`.
