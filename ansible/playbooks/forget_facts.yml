@@ -46,8 +46,8 @@
     # It has the new keys of a rotation.
     - name: Require that the signer is a control plane
       ansible.builtin.assert:
-        that: rescue_kit_signer in groups.control_planes | difference(groups.given_up | default([]))
-        fail_msg: rescue_kit_signer must be in control_planes, and not in given_up
+        that: rescue_kit_signer in groups.control_planes | difference(groups.given_up | default([]) + rescue_kit_etcd_only)
+        fail_msg: rescue_kit_signer must be in control_planes, and neither in given_up nor in etcd_only
         quiet: true
       when: rescue_kit_signer is defined
       tags: always

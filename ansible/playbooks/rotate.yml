@@ -29,6 +29,16 @@
         quiet: true
       run_once: true
 
+    # Before any of them is asked: such a machine could say that it is a control plane.
+    - name: Refuse machines that have only etcd
+      ansible.builtin.assert:
+        that: rescue_kit_etcd_only | intersect(groups.control_planes) | difference(groups.given_up | default([])) | length == 0
+        fail_msg: >-
+          the hosts in etcd_only would get all new keys: put them into given_up, and do each phase there by hand, with the files of
+          etcd-ca only
+        quiet: true
+      run_once: true
+
     - name: Name the nodes that are left out
       ansible.builtin.import_tasks: tasks/given_up.yml
 
@@ -100,7 +110,7 @@
           - rescue_kit_phase != 'drop' or not rescue_kit_is_worker or rescue_kit_of_former_ca | length == 0
         fail_msg: >-
           this node has not finished the phase `{{ rescue_kit_before[rescue_kit_phase] }}`: repeat that first. A worker's kubelet-serving
-          with addresses is signed only by hand: csr sign --allow-name
+          is signed only by hand: csr sign --allow-name
         quiet: true
       when: rescue_kit_phase in rescue_kit_before
 

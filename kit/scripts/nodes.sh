@@ -33,7 +33,7 @@ exec </dev/null
 
 # plain HOST: keeps printable ASCII only. Other bytes could change the terminal, also if they come in two parts. Each line begins with
 # the host, which could otherwise speak for the others.
-plain() { LC_ALL=C sed "s/[^[:print:][:blank:]]/?/g; s/^/$1: /"; }
+plain() { fold -b -w 10000 | LC_ALL=C sed "s/[^[:print:][:blank:]]/?/g; s/^/$1: /"; }
 
 # on HOST WORD...: runs the words as one command on the host.
 on() {

@@ -9,6 +9,13 @@ import unittest
 
 COLLECTION = pathlib.Path(__file__).parents[2] / "ansible"
 REMEMBER = "[{hosts: all, gather_facts: false, tasks: [{set_fact: {rescue_kit_binary: /chosen, cacheable: true}}]}]"
+EXPORT = """
+- hosts: all
+  gather_facts: false
+  tasks:
+    - set_fact: {rescue_kit_exported: {files: {ca.crt: "{{ inventory_hostname }}", etcd-ca.crt: "{{ inventory_hostname }}"}}}
+    - debug: {msg: "signer {{ rescue_kit_first }}, ca of {{ rescue_kit_cas['ca.crt'] }}, etcd-ca of {{ rescue_kit_cas['etcd-ca.crt'] }}"}
+"""
 
 
 class Names(unittest.TestCase):
@@ -25,6 +32,27 @@ class Names(unittest.TestCase):
                 ran = subprocess.run(words, cwd=home, env=settings, input="", capture_output=True, text=True, check=False)
                 self.assertEqual(ran.returncode, 2, ran.stdout)
                 self.assertIn(refusal, ran.stdout)
+
+
+class EtcdMachines(unittest.TestCase):
+    HOSTS = "[etcd_only]\ne1\n[control_planes]\ne1\ncp1\n[all:vars]\nansible_connection=local\n"
+
+    def play(self, *words):
+        with tempfile.TemporaryDirectory() as home:
+            shutil.copytree(COLLECTION, f"{home}/ansible_collections/rescue_kit/node")
+            pathlib.Path(home, "hosts.ini").write_text(self.HOSTS)
+            pathlib.Path(home, "ansible_collections/rescue_kit/node/playbooks/export.yml").write_text(EXPORT)
+            settings = {"ANSIBLE_COLLECTIONS_PATH": home, "HOME": home, "LC_ALL": "C.UTF-8", "PATH": os.environ["PATH"]}
+            words = ["ansible-playbook", "-i", "hosts.ini", *words]
+            return subprocess.run(words, cwd=home, env=settings, input="", capture_output=True, text=True, check=False).stdout
+
+    def test_a_rotation_does_not_begin_with_one(self):
+        said = self.play("rescue_kit.node.rotate", "-e", "rescue_kit_rotate=ca rescue_kit_phase=begin")
+        self.assertIn("the hosts in etcd_only would get all new keys", said)
+        self.assertNotIn("Look at the CAs", said)
+
+    def test_one_neither_signs_nor_chooses_the_ca_of_the_cluster(self):
+        self.assertIn("signer cp1, ca of cp1, etcd-ca of e1", self.play("rescue_kit.node.export"))
 
 
 class CachedFacts(unittest.TestCase):

@@ -5,13 +5,16 @@ rescue_kit_who:
   operator: "{{ lookup('ansible.builtin.env', 'RESCUE_KIT_OPERATOR') }}"
   ticket: "{{ lookup('ansible.builtin.env', 'RESCUE_KIT_TICKET') }}"
 rescue_kit_is_worker: "{{ inventory_hostname not in groups.control_planes }}"
+rescue_kit_etcd_only: "{{ groups.etcd_only | default([]) }}"
 # This control plane signs the requests of workers, and keeps the new keys of a rotation until it ends.
-rescue_kit_first: "{{ rescue_kit_signer | default(groups.control_planes | reject('in', groups.given_up | default([])) | first) }}"
-# The CA certificates that control planes renewed, if `rescue_kit_flags` has `ca: renew`.
+rescue_kit_first: "{{ rescue_kit_signer | default(groups.control_planes | reject('in', groups.given_up | default([]) + rescue_kit_etcd_only) | first) }}"
+# The CA certificates that control planes renewed, if `rescue_kit_flags` has `ca: renew`. A machine of etcd speaks for etcd's CAs only.
 rescue_kit_cas: >-
   {%- set found = namespace(files={}) -%}
   {%- for host in groups.control_planes if hostvars[host].rescue_kit_exported.files is defined -%}
-  {%- set found.files = hostvars[host].rescue_kit_exported.files | combine(found.files) -%}
+  {%- set files = hostvars[host].rescue_kit_exported.files | dict2items -%}
+  {%- set names = 'etcd-' if host in rescue_kit_etcd_only else '' -%}
+  {%- set found.files = files | selectattr('key', 'match', names) | items2dict | combine(found.files) -%}
   {%- endfor -%}
   {{ found.files }}
 # The plan of this host, below the directory in which Ansible was started.

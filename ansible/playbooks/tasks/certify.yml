@@ -25,7 +25,8 @@
       ca_key: /etc/kubernetes/pki/ca.key
       many: true
       max_validity: "{{ rescue_kit_max_validity | default(none) }}"
-      # A serving certificate with addresses is refused. The kubelet asks the cluster for it once it can log in.
+      # No serving certificate: a worker chose its name, and its kubelet asks the cluster for one once it can log in.
+      only: [kubelet.conf, kubelet-client]
       partial: true
       profile: kubeadm-worker
     stdin: "{{ rescue_kit_requests }}"
