@@ -3,8 +3,6 @@
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use crate::apply::journal::Converged;
@@ -12,10 +10,7 @@ use crate::apply::restart::control::millis;
 use crate::apply::restart::wait::{Wait, Waited};
 use crate::apply::restart::{ANSWER, GateError, ProcessController};
 use crate::node::facts::Facts;
-use crate::observe::live::cluster;
-use crate::pki::crypto;
-use crate::pki::csr::Request;
-use crate::pki::pem;
+use crate::observe::live::serving::{self, Kubelet};
 use crate::pki::san::San;
 
 /// How long the kubelet may take to write its request after its start.
@@ -34,8 +29,10 @@ impl ProcessController<'_> {
         };
         let node = self.inventory.node_name().unwrap_or_default();
         let found = self.wait(&wait, || {
-            let kube = self.access().kube(ANSWER)?;
-            cluster::waiting_request(&kube, node)?.ok_or(GateError::NoRequest)
+            let access = self.access();
+            let kubelet = Kubelet::of(&access).ok_or(GateError::NoRequest)?;
+            let request = kubelet.waiting_request(&access.kube(ANSWER)?)?;
+            request.ok_or(GateError::NoRequest)
         });
         let seen = match found {
             Ok(Waited::Passed(request)) => self.decide(&request, node),
@@ -51,7 +48,7 @@ impl ProcessController<'_> {
     }
 
     fn decide(&self, request: &Value, node: &str) -> String {
-        let name = request["metadata"]["name"].as_str().unwrap_or_default();
+        let name = serving::name(request);
         if let Some(why) = why_foreign(request, node, &self.inventory.facts) {
             return format!("{name} was not approved: {why}");
         }
@@ -62,7 +59,7 @@ impl ProcessController<'_> {
             "reason": "RescueKit",
             "message": "Subject and names are those of the node that asks.",
         }]);
-        let path = format!("{}/{name}/approval", cluster::REQUESTS);
+        let path = format!("{}/{name}/approval", serving::REQUESTS);
         let sent = self.access().kube(ANSWER).map_err(GateError::from);
         let sent = sent.and_then(|kube| Ok(kube.replace(&path, &approved)?));
         match sent {
@@ -74,26 +71,10 @@ impl ProcessController<'_> {
 
 /// Why a request is not for this node alone; `None` if it is.
 fn why_foreign(request: &Value, node: &str, facts: &Facts) -> Option<String> {
-    let text = request["spec"]["request"].as_str().unwrap_or_default();
-    let text = STANDARD.decode(text).unwrap_or_default();
-    // The signer of Kubernetes reads this text itself, and must find the same request.
-    if !pem::is_read_by_go(&text) || !pem::blocks(&text).is_ok_and(|blocks| blocks.len() == 1) {
-        return Some("it is not one plain PEM block".to_owned());
-    }
-    let wish = match Request::from_pem(&text) {
-        Ok(request) if crypto::verify_request(&request).is_ok() => request.wish,
-        Ok(_) => return Some("it is not signed by its own key".to_owned()),
-        Err(error) => return Some(format!("it {error}")),
+    let names = match serving::names(request, node) {
+        Ok(names) => names,
+        Err(why) => return Some(why),
     };
-    // Go may find names where this program finds none.
-    if !wish.unreadable.is_empty() || wish.sans.is_empty() || wish.is_ca {
-        return Some("it has a malformed extension or no name, or asks for a CA".to_owned());
-    }
-    if wish.subject.common_name() != Some(format!("system:node:{node}"))
-        || wish.subject.organizations() != ["system:nodes"]
-    {
-        return Some(format!("its subject is {}", wish.subject));
-    }
     let addresses = facts.all("fact:addresses").iter();
     let addresses: Vec<IpAddr> = addresses
         .filter_map(|fact| fact.value.parse().ok())
@@ -104,34 +85,24 @@ fn why_foreign(request: &Value, node: &str, facts: &Facts) -> Option<String> {
         San::Ip(ip) => addresses.contains(ip),
         _ => false,
     };
-    let foreign = wish.sans.iter().find(|san| !is_own(san));
+    let foreign = names.iter().find(|san| !is_own(san));
     foreign.map(|san| format!("{san} is no name or address of this node"))
 }
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+
     use super::*;
-    use crate::pki::cert_template::Usage;
-    use crate::pki::crypto::Signer;
-    use crate::pki::csr::to_pem;
-    use crate::pki::issue;
-    use crate::pki::key::{KeyAlgorithm, KeyForm};
-    use crate::pki::name::{Attribute, Name};
 
     fn why(user: &str, group: &str, sans: &[San]) -> Option<String> {
-        let name = [
-            (Attribute::Organization, group.to_owned()),
-            (Attribute::CommonName, user.to_owned()),
-        ];
-        let usages = [Usage::DigitalSignature, Usage::ServerAuth];
-        let model = issue::prototype(&Name::build(&name).unwrap(), &usages, sans).unwrap();
-        let key = crypto::generate(&KeyAlgorithm::EcdsaP256, KeyForm::Sec1).unwrap();
-        let der = issue::request(&model, &Signer::load(&key).unwrap(), None, &[]).unwrap();
-        let request = json!({ "spec": { "request": STANDARD.encode(to_pem(&der)) } });
+        let text = serving::tests::text(user, group, sans);
+        let request = json!({ "spec": { "request": STANDARD.encode(&text) } });
         let mut facts = Facts::default();
         facts.add("fact:addresses", "10.0.0.1", "");
         facts.add("fact:hostname", "cp1.lab", "");
-        let twice = STANDARD.encode(format!(" {0}{0}", to_pem(&der)));
+        let twice = STANDARD.encode(format!(" {text}{text}"));
         assert!(why_foreign(&json!({ "spec": { "request": twice } }), "cp1", &facts).is_some());
         why_foreign(&request, "cp1", &facts)
     }

@@ -108,6 +108,9 @@ const VALUE: &str = "rescue-kit/value";
 /// How many objects and lists an answer may have. Each takes up to 700 bytes of memory, and a worker can store millions.
 const MOST_OBJECTS: usize = 400_000;
 
+/// `serde_json` refuses a depth of 128.
+const DEEPEST: usize = 120;
+
 /// A client of one API server.
 #[derive(Clone)]
 pub struct Kube {
@@ -346,7 +349,8 @@ impl Kube {
             return Err(refusal(path, &response));
         }
         // The response may contain a token.
-        let body = Zeroizing::new(response.body);
+        let mut body = Zeroizing::new(response.body);
+        empty_deep_values(&mut body);
         serde_json::from_slice(&body).map_err(|_| KubeError::Malformed {
             path: path.to_owned(),
             why: "it is not JSON",
@@ -354,18 +358,43 @@ impl Kube {
     }
 }
 
-/// Counts the objects and arrays of JSON. Brackets in strings take no more memory, and any tenant can write them into a list.
-fn objects(json: &[u8]) -> usize {
-    let (mut bytes, mut is_string, mut count) = (json.iter(), false, 0);
-    while let Some(byte) = bytes.next() {
+/// The places of the brackets of JSON, and whether each opens. Any tenant can write brackets into strings, too.
+fn brackets(json: &[u8]) -> impl Iterator<Item = (usize, bool)> {
+    let (mut is_string, mut is_escaped) = (false, false);
+    json.iter().enumerate().filter_map(move |(at, byte)| {
         match byte {
-            b'\\' => _ = bytes.next(),
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
             b'"' => is_string = !is_string,
-            b'{' | b'[' if !is_string => count += 1,
+            b'{' | b'[' if !is_string => return Some((at, true)),
+            b'}' | b']' if !is_string => return Some((at, false)),
             _ => {},
         }
+        None
+    })
+}
+
+/// Counts the objects and arrays of JSON.
+fn objects(json: &[u8]) -> usize {
+    brackets(json).filter(|(_, opens)| *opens).count()
+}
+
+/// Empties the objects and arrays at the depth [`DEEPEST`]. A worker can nest the `managedFields` of its lease deeper than the parser
+/// follows, which would make a whole list unreadable.
+fn empty_deep_values(json: &mut [u8]) {
+    let (mut depth, mut start, mut deep) = (0_usize, 0, Vec::new());
+    for (at, opens) in brackets(json) {
+        depth += usize::from(opens);
+        match (depth, opens) {
+            (DEEPEST, true) => start = at + 1,
+            (DEEPEST, false) => deep.push(start..at),
+            _ => {},
+        }
+        depth = depth.saturating_sub(usize::from(!opens));
     }
-    count
+    for inside in deep {
+        json[inside].fill(b' ');
+    }
 }
 
 impl Lease {

@@ -408,3 +408,16 @@ fn checks_permissions_and_creates_from_manifests() {
 fn brackets_in_strings_are_no_objects() {
     assert_eq!(objects(br#"{"a": "{\"[\\", "b": [{}]}"#), 3);
 }
+
+#[test]
+fn a_lease_with_deep_fields_keeps_no_list_from_being_read() {
+    let fake = Fake::start(|_, _, _| {
+        let deep = format!(r#"{}"]\"}}"{}"#, r#"{"f:a":"#.repeat(500), "}".repeat(500));
+        let mut lease = lease_object("w1");
+        lease["metadata"]["managedFields"] = json!("DEEP");
+        let list = json!({ "items": [lease, lease] }).to_string();
+        (200, list.replace("\"DEEP\"", &deep))
+    });
+    let leases = fake.kube.leases("kube-node-lease").unwrap();
+    assert_eq!(leases[1].1.holder.as_deref(), Some("w1"));
+}

@@ -1,98 +1,15 @@
 //! Reads from the API whether the controllers hold their leases and all kubelets report.
 
-use std::collections::BTreeMap;
-
-use serde_json::Value;
-
-use crate::host::kube::{Kube, KubeError, Lease};
+use crate::host::kube::{Kube, Lease};
 use crate::node::live_state::{Check, CheckKind};
 use crate::observe::clients::Access;
-use crate::observe::live::health::failed;
-use crate::pki::name::is_id;
+use crate::observe::live::health::{failed, serving};
 use crate::pki::utc::Utc;
 
 /// Seconds after which the controllers mark a silent kubelet's node as lost (`--node-monitor-grace-period`).
 pub(super) const GRACE: i64 = 50;
 /// In nanoseconds.
 const SECOND: i64 = 1_000_000_000;
-
-pub(crate) const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
-
-const SERVING: &str = "fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-serving";
-
-/// The names of kubelets' requests for a serving certificate that nobody has approved or denied, by node. A kubelet that asked several
-/// times has only the newest. Reads one answer only, so that no worker can make each look slow.
-fn waiting_requests(kube: &Kube) -> Result<BTreeMap<String, String>, KubeError> {
-    let listed = kube.get(&format!("{REQUESTS}?{SERVING}"))?;
-    let mut items: Vec<&Value> = listed["items"].as_array().into_iter().flatten().collect();
-    items.sort_by_key(|item| created(item));
-    let by_node = items.into_iter().filter_map(|item| {
-        Some((
-            waiting_node(item)?.to_owned(),
-            item["metadata"]["name"].as_str()?.to_owned(),
-        ))
-    });
-    Ok(by_node.collect())
-}
-
-/// The newest such request of one node, however many and large those of others are.
-pub(crate) fn waiting_request(kube: &Kube, node: &str) -> Result<Option<Value>, KubeError> {
-    let mut newest: Option<Value> = None;
-    kube.each(&format!("{REQUESTS}?{SERVING}"), &mut |item| {
-        if waiting_node(item) == Some(node) && newest.as_ref().and_then(created) <= created(item) {
-            newest = Some(item.clone());
-        }
-    })?;
-    Ok(newest)
-}
-
-fn created(request: &Value) -> Option<&str> {
-    request["metadata"]["creationTimestamp"].as_str()
-}
-
-/// The node whose kubelet made a request, if the request waits.
-fn waiting_node(request: &Value) -> Option<&str> {
-    let decided = request["status"]["conditions"].as_array();
-    // The API takes any name, also one that kubectl would read as a flag. Kubelets use `csr-`.
-    let name = request["metadata"]["name"].as_str()?;
-    let waits = decided.is_none_or(Vec::is_empty) && is_id(name) && !name.starts_with('-');
-    let user = request["spec"]["username"].as_str()?;
-    user.strip_prefix("system:node:").filter(|_| waits)
-}
-
-/// Reports requests for serving certificates that wait. Without such a certificate, only logs, exec and metrics of pods fail.
-fn approvals(kube: &Kube, node: Option<&str>) -> Vec<Check> {
-    let mut waiting = match waiting_requests(kube) {
-        Ok(waiting) => waiting,
-        Err(error) => {
-            return vec![Check::unchecked(
-                CheckKind::Approval,
-                "requests of kubelets",
-                error.to_string(),
-            )];
-        },
-    };
-    let own = node
-        .and_then(|node| waiting.remove_entry(node))
-        .map(|(node, name)| {
-            let why = format!("{name}, for the kubelet's serving certificate, waits for approval");
-            let hint = "rescue-kit run --approve-serving";
-            Check::new(CheckKind::Approval, &node, Some(why)).with_hint(hint)
-        });
-    let others = (!waiting.is_empty()).then(|| {
-        let nodes: Vec<String> = waiting.keys().cloned().collect();
-        let why = format!(
-            "{} kubelets wait for approval of their serving certificates ({})",
-            nodes.len(),
-            first_few(&nodes)
-        );
-        // No ready command: a node can ask for the name or the address of an API server.
-        let hint = "read each: kubectl describe csr; only if its signer is kubernetes.io/kubelet-serving, and all names and \
-                    addresses are that node's own and no API server's: kubectl certificate approve NAME";
-        Check::new(CheckKind::Approval, "other nodes", Some(why)).with_hint(hint)
-    });
-    own.into_iter().chain(others).collect()
-}
 
 /// Checks the leases of the controllers, of this node and of all other nodes.
 pub(super) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
@@ -113,7 +30,7 @@ pub(super) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
         });
     }
     let node = access.inventory.node_name();
-    health.extend(approvals(kube, node));
+    health.extend(serving::look(access, kube));
     health.extend(node.map(|node| heartbeat(kube, node, now)));
     // Each node writes its own lease, and can so make the list unreadable.
     health.extend(match kube.leases("kube-node-lease") {

@@ -3,6 +3,7 @@
 pub(crate) mod cluster;
 pub(crate) mod copies;
 pub(crate) mod proof;
+pub(crate) mod serving;
 pub(crate) mod worker;
 
 use std::net::SocketAddr;
@@ -16,6 +17,7 @@ use crate::host::listener;
 use crate::node::live_state::{
     self, Check, CheckKind, Live, Member, Obstacle, ObstacleKind, Outcome, Running,
 };
+use crate::node::location::Observed;
 use crate::node::profile::{Profile, Role};
 use crate::observe::clients::{Access, with_causes};
 use crate::observe::live::{Depth, processes};
@@ -265,8 +267,16 @@ fn silent_ports(profile: &Profile, live: &Live) -> Vec<Check> {
     let own = live.ports.iter().filter(|port| port.credential.is_none());
     let own = own.filter(|port| profile.consumer(&port.consumer).is_some());
     own.map(|port| {
-        let failure = port.served.present().is_none();
-        let failure = failure.then(|| "no TLS server answers there".to_owned());
+        let owner = live.consumer(&port.consumer);
+        let failure = match port.served.present() {
+            None => Some("no TLS server answers there"),
+            // It would count as something that worked before a run, and have that run undone.
+            Some(_) if owner.is_some_and(|owner| owner.identity == Observed::Absent) => {
+                Some("another program answers there")
+            },
+            Some(_) => None,
+        };
+        let failure = failure.map(str::to_owned);
         let subject = format!("{} on {}", port.consumer, port.at);
         Check::new(CheckKind::Listens, &subject, failure)
     })
@@ -297,6 +307,35 @@ pub(super) fn failed(kind: CheckKind, subject: &str, error: &KubeError) -> Check
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::live_state::{Port, Served};
+    use crate::node::profile::builtin;
+    use crate::pki::digest::Digest;
+
+    #[test]
+    fn a_user_who_answers_for_a_stopped_component_does_not_make_it_work() {
+        let profile = builtin::load(builtin::text("kubeadm").unwrap()).unwrap();
+        let served = Observed::Present(Served {
+            sha256: Digest::of(b""),
+            subject: String::new(),
+            not_after: clock::system_now(),
+        });
+        let live = Live {
+            consumers: vec![Running {
+                id: "kube-scheduler".to_owned(),
+                identity: Observed::Absent,
+                state: String::new(),
+            }],
+            ports: vec![Port {
+                consumer: "kube-scheduler".to_owned(),
+                credential: None,
+                at: ([127, 0, 0, 1], 10259).into(),
+                name: None,
+                served,
+            }],
+            ..Live::default()
+        };
+        assert!(!silent_ports(&profile, &live)[0].passed());
+    }
 
     #[test]
     fn a_user_who_listens_in_etcds_place_raises_no_alarm() {

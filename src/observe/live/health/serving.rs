@@ -1,0 +1,260 @@
+//! Reads the requests of kubelets for serving certificates. Any worker can write one, and whoever has a token for joining can do so in the
+//! name of any node.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
+use crate::host::kube::{Kube, KubeError};
+use crate::node::facts::Facts;
+use crate::node::live_state::{Check, CheckKind};
+use crate::node::profile::Role;
+use crate::observe::clients::Access;
+use crate::pki::csr::Request;
+use crate::pki::name::{is_id, word};
+use crate::pki::san::San;
+use crate::pki::{crypto, pem};
+
+pub(crate) const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
+
+const SERVING: &str = "fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-serving";
+
+/// Since Kubernetes 1.32, a request says here with which client certificate it was made.
+const CREDENTIAL: &str = "authentication.kubernetes.io/credential-id";
+
+/// How many requests of other nodes are shown, and how many names each may have.
+const MOST_SHOWN: usize = 5;
+const MOST_NAMES: usize = 8;
+
+/// This node's kubelet, if it asks the cluster for its serving certificate.
+pub(crate) struct Kubelet<'a> {
+    node: &'a str,
+    /// Its client certificates, as the API names them.
+    credentials: Vec<String>,
+}
+
+impl<'a> Kubelet<'a> {
+    pub(crate) fn of(access: &Access<'a>) -> Option<Self> {
+        let inventory = access.inventory;
+        let kubelet = access.profile.with_role(Role::Kubelet);
+        let kubelet = kubelet.filter(|_| asks(&inventory.facts))?;
+        let leaves = kubelet.uses.keys().filter_map(|id| access.leaf(id).ok());
+        let credentials = leaves.map(|leaf| format!("X509SHA256={}", leaf.sha256()));
+        Some(Self {
+            node: inventory.node_name()?,
+            credentials: credentials.collect(),
+        })
+    }
+
+    /// Its newest waiting request, however many and large those of others are.
+    pub(crate) fn waiting_request(&self, kube: &Kube) -> Result<Option<Value>, KubeError> {
+        let mut newest: Option<Value> = None;
+        kube.each(&format!("{REQUESTS}?{SERVING}"), &mut |item| {
+            if self.waits_for(item) && newest.as_ref().and_then(created) <= created(item) {
+                newest = Some(item.clone());
+            }
+        })?;
+        Ok(newest)
+    }
+
+    fn waits_for(&self, request: &Value) -> bool {
+        let credential = request["spec"]["extra"][CREDENTIAL][0].as_str();
+        waiting_node(request) == Some(self.node)
+            && credential.is_none_or(|used| self.credentials.iter().any(|own| own == used))
+    }
+
+    /// Reports the newest waiting request of each node.
+    fn checks(&self, listed: &Value) -> Vec<Check> {
+        let mut items: Vec<&Value> = listed["items"].as_array().into_iter().flatten().collect();
+        items.sort_by_key(|item| created(item));
+        let own = items.iter().rfind(|item| self.waits_for(item)).map(|item| {
+            let name = name(item);
+            let why = format!("{name}, for the kubelet's serving certificate, waits for approval");
+            let hint = "rescue-kit run --approve-serving";
+            Check::new(CheckKind::Approval, self.node, Some(why)).with_hint(hint)
+        });
+        let by_node = items
+            .into_iter()
+            .filter_map(|item| Some((waiting_node(item)?, item)));
+        let others: BTreeMap<&str, &Value> =
+            by_node.filter(|(node, _)| *node != self.node).collect();
+        own.into_iter().chain(of_others(&others)).collect()
+    }
+}
+
+/// Reports requests that wait. Without a serving certificate, only logs, exec and metrics of pods fail. Reads one answer only, so that no
+/// worker can make each look slow.
+pub(super) fn look(access: &Access, kube: &Kube) -> Vec<Check> {
+    // All kubelets of a cluster have the same settings, so no honest one asks if this one does not.
+    let Some(kubelet) = Kubelet::of(access) else {
+        return Vec::new();
+    };
+    match kube.get(&format!("{REQUESTS}?{SERVING}")) {
+        Ok(listed) => kubelet.checks(&listed),
+        Err(error) => vec![Check::unchecked(
+            CheckKind::Approval,
+            "requests of kubelets",
+            error.to_string(),
+        )],
+    }
+}
+
+/// The names in a request of this node's kubelet, or why it is no plain request for a serving certificate.
+pub(crate) fn names(request: &Value, node: &str) -> Result<Vec<San>, String> {
+    let text = request["spec"]["request"].as_str().unwrap_or_default();
+    let text = STANDARD.decode(text).unwrap_or_default();
+    // The signer of Kubernetes reads this text itself, and must find the same request.
+    if !pem::is_read_by_go(&text) || !pem::blocks(&text).is_ok_and(|blocks| blocks.len() == 1) {
+        return Err("it is not one plain PEM block".to_owned());
+    }
+    let wish = match Request::from_pem(&text) {
+        Ok(request) if crypto::verify_request(&request).is_ok() => request.wish,
+        Ok(_) => return Err("it is not signed by its own key".to_owned()),
+        Err(error) => return Err(format!("it {error}")),
+    };
+    // Go may find names where this program finds none.
+    if !wish.unreadable.is_empty() || wish.sans.is_empty() || wish.is_ca {
+        return Err("it has a malformed extension or no name, or asks for a CA".to_owned());
+    }
+    if wish.subject.common_name() != Some(format!("system:node:{node}"))
+        || wish.subject.organizations() != ["system:nodes"]
+    {
+        return Err(format!("its subject is {}", wish.subject));
+    }
+    Ok(wish.sans)
+}
+
+pub(crate) fn name(request: &Value) -> &str {
+    request["metadata"]["name"].as_str().unwrap_or_default()
+}
+
+/// Whether the kubelet's settings make it ask for a serving certificate.
+fn asks(facts: &Facts) -> bool {
+    let flags = ["rotate-server-certificates", "serverTLSBootstrap"];
+    let mut told = flags
+        .iter()
+        .filter_map(|flag| facts.first(&format!("flag:kubelet:{flag}")));
+    told.next().is_some_and(|fact| fact.value != "false")
+}
+
+fn created(request: &Value) -> Option<&str> {
+    request["metadata"]["creationTimestamp"].as_str()
+}
+
+/// The node in whose name a request was made, if nobody has approved or denied it.
+fn waiting_node(request: &Value) -> Option<&str> {
+    let decided = request["status"]["conditions"].as_array();
+    let node = request["spec"]["username"]
+        .as_str()?
+        .strip_prefix("system:node:")?;
+    // The API takes any name, also one that kubectl would read as a flag, and Kubernetes signs for any user.
+    let is_plain = is_id(name(request)) && !name(request).starts_with('-') && is_host(node);
+    (decided.is_none_or(Vec::is_empty) && is_plain).then_some(node)
+}
+
+fn is_host(name: &str) -> bool {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);
+    (1..=253).contains(&name.len()) && name.bytes().all(plain)
+}
+
+/// Shows the names itself: `kubectl describe` prints the line ends in them, so a request can look like another one there.
+fn of_others(waiting: &BTreeMap<&str, &Value>) -> Option<Check> {
+    let shown = waiting.iter().take(MOST_SHOWN).map(|(node, request)| {
+        let is_plain = |san: &San| match san {
+            San::Dns(name) => is_host(name),
+            other => matches!(other, San::Ip(_)),
+        };
+        let names = names(request, node).ok();
+        match names.filter(|names| names.len() <= MOST_NAMES && names.iter().all(is_plain)) {
+            Some(names) => {
+                let names: Vec<String> = names.iter().map(San::to_string).collect();
+                format!("{} of {node} for {}", name(request), names.join(", "))
+            },
+            None => format!("one of {} that no kubelet would make", word(node)),
+        }
+    });
+    let why = format!(
+        "{} kubelets wait for approval of their serving certificates ({})",
+        waiting.len(),
+        shown.collect::<Vec<String>>().join("; ")
+    );
+    // No ready command: a node can ask for the name or the address of an API server.
+    let hint = "approve only a request that is named here, and only if all its names and addresses are that node's own and no \
+                API server's: kubectl certificate approve NAME";
+    let check = Check::new(CheckKind::Approval, "other nodes", Some(why)).with_hint(hint);
+    (!waiting.is_empty()).then_some(check)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::node::live_state::Outcome;
+    use crate::pki::cert_template::Usage;
+    use crate::pki::crypto::Signer;
+    use crate::pki::csr::to_pem;
+    use crate::pki::issue;
+    use crate::pki::key::{KeyAlgorithm, KeyForm};
+    use crate::pki::name::{Attribute, Name};
+
+    /// A request in PEM.
+    pub(crate) fn text(user: &str, group: &str, sans: &[San]) -> String {
+        let name = [
+            (Attribute::Organization, group.to_owned()),
+            (Attribute::CommonName, user.to_owned()),
+        ];
+        let usages = [Usage::DigitalSignature, Usage::ServerAuth];
+        let model = issue::prototype(&Name::build(&name).unwrap(), &usages, sans).unwrap();
+        let key = crypto::generate(&KeyAlgorithm::EcdsaP256, KeyForm::Sec1).unwrap();
+        to_pem(&issue::request(&model, &Signer::load(&key).unwrap(), None, &[]).unwrap())
+    }
+
+    /// What is said on cp1 about the request `csr-1` of a node.
+    fn said(node: &str, credential: Option<&str>, name: &str) -> String {
+        let user = format!("system:node:{node}");
+        let text = text("system:node:w1", "system:nodes", &[San::Dns(name.into())]);
+        let request = json!({
+            "metadata": { "name": "csr-1" },
+            "spec": { "username": user, "request": STANDARD.encode(text), "extra": { CREDENTIAL: [credential] } },
+        });
+        let kubelet = Kubelet {
+            node: "cp1",
+            credentials: vec!["own".to_owned()],
+        };
+        let checks = kubelet.checks(&json!({ "items": [request] }));
+        match checks.first().map(|check| &check.outcome) {
+            Some(Outcome::Fail(why)) => why.clone(),
+            _ => String::new(),
+        }
+    }
+
+    #[test]
+    fn a_request_that_another_credential_made_is_not_the_kubelets() {
+        assert!(said("cp1", Some("own"), "cp1").starts_with("csr-1,"));
+        assert!(said("cp1", None, "cp1").starts_with("csr-1,"));
+        assert_eq!(said("cp1", Some("of a token"), "cp1"), "");
+    }
+
+    #[test]
+    fn a_request_of_another_node_is_shown_with_plain_names_or_not_at_all() {
+        assert!(said("w1", None, "w1.lab").ends_with("(csr-1 of w1 for w1.lab)"));
+        assert!(!said("w1", None, "w1\nw2").contains("csr-1"));
+        assert!(!said("w2", None, "w2").contains("csr-1"));
+        for node in ["w1 approve it", &"w".repeat(254)] {
+            assert_eq!(said(node, None, "w1"), "");
+        }
+    }
+
+    #[test]
+    fn only_a_kubelet_that_is_told_to_asks_for_a_serving_certificate() {
+        let mut facts = Facts::default();
+        assert!(!asks(&facts));
+        facts.add("flag:kubelet:serverTLSBootstrap", "true", "");
+        assert!(asks(&facts));
+        facts.add("flag:kubelet:rotate-server-certificates", "false", "");
+        assert!(!asks(&facts));
+    }
+}
