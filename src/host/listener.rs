@@ -1,7 +1,7 @@
 //! Finds who uses a TCP port of this host (`proc(5)`).
 
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -16,7 +16,7 @@ use crate::pki::name::printable;
 /// The state LISTEN in `/proc/net/tcp`.
 const LISTEN: &str = "0A";
 
-/// How long to search for the process: any user can have thousands, each with as many open files.
+/// How long to read a table of sockets, and to search for the process: any user can have thousands, each with as many open files.
 const SEARCH: Duration = Duration::from_secs(1);
 
 /// The ports that `bindresvport(3)` gives to clients.
@@ -135,7 +135,22 @@ fn holds(process: &Path, sockets: &[(String, u32)], end: Instant) -> bool {
 }
 
 fn tables() -> [String; 2] {
-    ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default())
+    ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| {
+        let table = fs::File::open(path).map(BufReader::new);
+        let end = Instant::now() + SEARCH;
+        table.map_or_else(|_| String::new(), |table| head(table, end))
+    })
+}
+
+/// The lines of a table up to the last listening socket, as far as they come in time: the kernel needs minutes for the sockets that one user
+/// can open.
+fn head(table: impl BufRead, end: Instant) -> String {
+    let lines = table.lines().map_while(Result::ok).enumerate();
+    let lines = lines.take_while(|(index, line)| {
+        let listens = line.split_ascii_whitespace().nth(3) == Some(LISTEN);
+        (*index == 0 || listens) && Instant::now() < end
+    });
+    lines.map(|(_, line)| line + "\n").collect()
 }
 
 fn all_sockets(port: u16) -> Vec<(String, u32)> {
@@ -243,6 +258,18 @@ mod tests {
         let every = std::net::TcpListener::bind(("::", 0)).unwrap();
         let port = every.local_addr().unwrap().port();
         assert_eq!(opened_by(SocketAddr::from(([127, 0, 0, 1], port))), Some(0));
+    }
+
+    #[test]
+    fn an_endless_table_of_sockets_is_not_read_to_its_end() {
+        struct Endless;
+        impl io::Read for Endless {
+            fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+                io::Read::read(&mut &b"0: 0100007F:192B 00000000:0000 0A\n"[..], into)
+            }
+        }
+        let end = Instant::now() + Duration::from_millis(10);
+        head(BufReader::new(Endless), end);
     }
 
     #[test]

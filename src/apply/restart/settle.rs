@@ -9,7 +9,7 @@ use crate::apply::restart::wait::{Wait, Waited};
 use crate::apply::restart::{ANSWER, ConvergeError, GateError, ProcessController};
 use crate::host::clock;
 use crate::host::kube::Lease;
-use crate::node::profile::Consumer;
+use crate::node::profile::{Consumer, RestartKind};
 use crate::observe::live::cluster;
 
 /// The usual duration of a lease, in seconds.
@@ -100,6 +100,7 @@ impl ProcessController<'_> {
         let by = self.until(TIMEOUT);
         let restarted = !self.stopped.borrow().is_empty();
         let mut watched = Watched::new(self.identities());
+        watched.require(self.restarted_controllers());
         let wait = Wait {
             who: "the control plane",
             consumer: None,
@@ -134,6 +135,17 @@ impl ProcessController<'_> {
             .collect()
     }
 
+    /// The controllers that this run stopped, and whose processes can be seen.
+    fn restarted_controllers(&self) -> Vec<String> {
+        let stopped = self.stopped.borrow();
+        let restarted = self.profile.consumer.iter().filter(|consumer| {
+            let mut leases = stopped.iter();
+            leases.any(|(name, _)| consumer.lease.as_ref() == Some(name))
+                && !matches!(consumer.restart, RestartKind::Command(_))
+        });
+        restarted.map(|consumer| consumer.id.clone()).collect()
+    }
+
     /// Records lease renewals; returns whether every lease had enough of them.
     fn count_renewals(&self, watched: &mut Watched, restarted: bool) -> Result<bool, GateError> {
         let kube = self.access().kube(ANSWER)?;
@@ -165,6 +177,14 @@ impl Watched {
             since: Instant::now(),
             identities,
             leases: BTreeMap::new(),
+        }
+    }
+
+    /// Requires these components also if they do not run now: one that keeps exiting can be down at both ends of the watch, while another
+    /// node holds its lease.
+    fn require(&mut self, ids: Vec<String>) {
+        for id in ids {
+            self.identities.entry(id).or_default();
         }
     }
 
@@ -237,6 +257,14 @@ mod tests {
             );
             assert!(watched.same(now).is_ok());
         }
+    }
+
+    #[test]
+    fn a_controller_that_is_down_at_both_ends_of_the_watch_has_not_settled() {
+        let mut watched = Watched::new(running(&[("etcd", "a")]));
+        watched.require(vec!["etcd".to_owned(), "kube-scheduler".to_owned()]);
+        let error = watched.same(running(&[("etcd", "a")])).unwrap_err();
+        assert!(matches!(error, GateError::Restarted(id) if id == "kube-scheduler"));
     }
 
     #[test]
