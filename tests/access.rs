@@ -597,6 +597,19 @@ fn a_kubeconfig_is_not_written_where_many_can_change_it() {
 }
 
 #[test]
+fn a_copy_that_could_not_be_replaced_is_in_the_ledger() {
+    let node = with_copies("p256");
+    node.run(&["run", "--yes"]).exits(0);
+    fs::create_dir_all(node.path("/home/jane/.kube/.rescue-kit-refresh/full")).unwrap();
+    node.run(&["kubeconfig", "refresh", "--for=jane", "--yes"])
+        .exits(7);
+    node.run(&["audit", "export", "--format", "csv"])
+        .prints(&format!("copy:{JANE}"));
+    node.run(&["audit", "show"])
+        .prints("its owner may have read");
+}
+
+#[test]
 fn a_refreshed_copy_can_no_longer_be_read_by_others() {
     let node = with_copies("p256");
     fs::set_permissions(node.path(JANE), fs::Permissions::from_mode(0o644)).unwrap();

@@ -62,7 +62,7 @@ pub struct Backup {
     files: BTreeMap<String, Zeroizing<Vec<u8>>>,
 }
 
-/// Whether a backup contains the CA keys.
+/// Whether a backup contains the keys of the CAs and that of tokens.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum AuthorityKeys {
     /// Included: the backup stays on the node, which has the keys anyway.
@@ -360,11 +360,12 @@ impl<'a> Collector<'a> {
         Ok(())
     }
 
-    /// Removes the private keys that may be those of a CA, whatever their files are called. The others belong to a leaf
-    /// certificate in the backup or to service-account tokens.
+    /// Removes the private keys that may be those of a CA, whatever their files are called, and those that sign service-account tokens,
+    /// which never expire. The others belong to a leaf certificate in the backup.
     fn leave_out_authority_keys(&mut self, inventory: &Inventory) {
         let pairs = inventory.key_pairs.iter();
-        let pairs = pairs.filter_map(|pair| Some(pair.private.present()?.public));
+        let of_tokens = pairs.filter_map(|pair| Some(pair.private.present()?.public));
+        let of_tokens: BTreeSet<Digest> = of_tokens.collect();
         let certs = self.entries.iter().flat_map(|(place, version)| {
             let text = self.files.get(&entry_name(place));
             let certs = text.and_then(|text| Cert::all_from_pem(text).ok());
@@ -389,7 +390,7 @@ impl<'a> Collector<'a> {
             .filter_map(|ca| Some(ca.key.present()?.public));
         let authorities: BTreeSet<Digest> = authorities.map(digest).chain(keys).collect();
         let leaves = leaves.iter().map(|(cert, uid)| (digest(cert), *uid));
-        let known: BTreeSet<(Digest, u32)> = leaves.chain(pairs.map(|key| (key, 0))).collect();
+        let known: BTreeSet<(Digest, u32)> = leaves.collect();
         // An account can write a certificate for any key, also for that of a CA which it cannot read.
         let owner = self.owner;
         let is_known = |key, uid| [0, owner, uid].iter().any(|by| known.contains(&(key, *by)));
@@ -408,6 +409,9 @@ impl<'a> Collector<'a> {
                     if authorities.contains(&public) =>
                 {
                     "a CA key must not leave the node unencrypted"
+                },
+                Some(KeyInFile::One(public)) if of_tokens.contains(&public) => {
+                    "the key that signs tokens must not leave the node unencrypted"
                 },
                 None | Some(KeyInFile::None | KeyInFile::OfUser(_)) => return true,
                 Some(KeyInFile::One(public)) if is_known(public, version.meta.uid) => return true,

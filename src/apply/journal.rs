@@ -126,8 +126,8 @@ pub enum Body {
     /// A copy of an administrator's kubeconfig got the client certificate of the original.
     Refreshed {
         path: PathBuf,
-        /// The path of the old file's backup.
-        kept: PathBuf,
+        /// The path of the old file's backup; `None` if the copy could not be replaced. Its owner may have read the new one.
+        kept: Option<PathBuf>,
         /// The new certificate's serial number in hexadecimal.
         serial: String,
         /// When the new certificate expires.

@@ -420,7 +420,7 @@ pub struct ApprovalArgs {
 
 #[derive(Args, Clone, Debug, Default)]
 pub struct Keeping {
-    /// Write a second copy of the backup to this directory, without CA keys unless it is encrypted
+    /// Write a second copy of the backup to this directory, without the keys of CAs and tokens unless it is encrypted
     #[arg(long, value_name = "DIR", env = "RESCUE_KIT_BACKUP_TO")]
     pub backup_to: Option<PathBuf>,
     #[command(flatten)]
@@ -608,7 +608,7 @@ pub struct CaBundle {
 pub enum BackupCommand {
     /// Create a backup and verify it
     Create {
-        /// Write the backup to this directory, without CA keys unless it is encrypted [default: below the state directory]
+        /// Write the backup to this directory, without the keys of CAs and tokens unless it is encrypted [default: below the state directory]
         #[arg(long, value_name = "DIR")]
         to: Option<PathBuf>,
         #[command(flatten)]

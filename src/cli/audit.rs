@@ -18,7 +18,7 @@ use crate::ops::failure::RescueError;
 use crate::ops::ledger::read as read_ledger;
 use crate::ops::runs;
 use crate::ops::target::Target;
-use crate::pki::name::printable;
+use crate::pki::name::{printable, printable_path};
 use crate::plan::step::StepId;
 use crate::report::audit;
 use crate::report::ledger;
@@ -166,9 +166,15 @@ fn record_text(run: &Run, body: &Body) -> String {
             format!("access revoked: {}", printable(&what.join("; ")))
         },
         Body::Refreshed {
+            path, kept: None, ..
+        } => {
+            let path = printable_path(path);
+            format!("{path} was not replaced, but its owner may have read the new credential")
+        },
+        Body::Refreshed {
             path, not_after, ..
         } => {
-            let path = printable(&path.display().to_string());
+            let path = printable_path(path);
             format!("{path} has the credential that expires at {not_after}")
         },
         Body::Meter(meter) => format!("{} ms without the API server", meter.down_ms),

@@ -23,7 +23,7 @@ use crate::ops::stage_ca;
 use crate::ops::target::Target;
 use crate::pki::cert_template::Template;
 use crate::pki::digest::Digest;
-use crate::pki::name::printable;
+use crate::pki::name::{printable, printable_path};
 use crate::plan::rotation::{NewPair, Phase, Rotation, Successor};
 use crate::plan::{Policy, Renewal};
 use crate::report::rotation as text;
@@ -138,11 +138,7 @@ pub(super) fn report(context: &Context, made: &[Made]) -> Exit {
         context.answer("ca", None, true, json!({ "files": made }));
     } else {
         for file in made {
-            stdout(&format!(
-                "{}  {}\n",
-                printable(&file.path.to_string_lossy()),
-                file.what
-            ));
+            stdout(&format!("{}  {}\n", printable_path(&file.path), file.what));
         }
     }
     Exit::Done

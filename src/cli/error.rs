@@ -367,9 +367,9 @@ impl EndsProgram for RescueError {
             Self::OtherDigest { .. } => Ending::refused(
                 "compare what you typed; if that is right, the file is damaged, changed or another one: use another copy",
             ),
-            Self::Pruned { .. } => {
-                Ending::refused("restore a backup instead: rescue-kit backup list")
-            },
+            Self::Pruned { .. } => Ending::refused(
+                "restore a copy of its backup instead, or one of those that are left: rescue-kit backup list",
+            ),
             Self::OtherBackup(_) => Ending::refused("choose another one: rescue-kit backup list"),
             Self::Stopped { signal, .. } => {
                 Ending::unchanged(Exit::Signal(*signal), "everything is as it was; run again")

@@ -29,7 +29,7 @@ use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::AuditKey;
-use crate::pki::name::{printable, quoted, quoted_path};
+use crate::pki::name::{printable_path, quoted, quoted_path};
 use crate::plan::Plan;
 use crate::plan::diff::{self, Diff};
 use crate::plan::step::{Commit, Remaining, StepId};
@@ -255,10 +255,7 @@ fn summary(context: &Context, done: &Done) -> String {
     let verdict = report::verdict::verdict(&done.verdict, paint);
     let copy = |Copied { path, sha256 }: &Copied| {
         // The label of a stick can be a part of the path.
-        format!(
-            "copy    {}\nsha256  {sha256}\n",
-            printable(&path.to_string_lossy())
-        )
+        format!("copy    {}\nsha256  {sha256}\n", printable_path(path))
     };
     let copies: String = done.copies.iter().map(copy).collect();
     if context.global.quiet {

@@ -16,7 +16,7 @@ use crate::host::parallel;
 use crate::ops::kit::verify::{self, Verified};
 use crate::ops::kit::{self, BINARY, Built, ExistingKit, File};
 use crate::pki::file_signature;
-use crate::pki::name::{printable, quoted_path, word};
+use crate::pki::name::{printable, printable_path, quoted_path, word};
 use crate::pki::utc::Utc;
 
 /// The largest binary, in bytes.
@@ -139,7 +139,7 @@ fn built_text(built: &Built) -> String {
         built.files.len(),
         built.bytes / 1_000_000,
         built.bytes / 100_000 % 10,
-        printable(&built.path.to_string_lossy()),
+        printable_path(&built.path),
         printable(&quoted_path(&built.path)),
     )
 }

@@ -12,7 +12,7 @@ use crate::cli::error::Failure;
 use crate::cli::execution::ask;
 use crate::cli::exit::Exit;
 use crate::cli::granted::{absolute, new_kubeconfig, refuse_taken, with_options, write_calendar};
-use crate::cli::terminal::{document, make_stdout_private, stderr, stdout};
+use crate::cli::terminal::{document, is_stdout_readable_by_others, stderr, stdout};
 use crate::diagnose::defect::RenewBefore;
 use crate::ops::access;
 use crate::ops::access::refresh;
@@ -20,7 +20,7 @@ use crate::ops::access::refresh::{Copied, CopyState, Deed, Refreshed};
 use crate::ops::access::user;
 use crate::ops::access::user::{MASTERS, Made, UserRequest};
 use crate::pki::cert::Cert;
-use crate::pki::name::printable;
+use crate::pki::name::{printable, printable_path};
 use crate::pki::utc::Utc;
 use crate::report::ics::Event;
 use crate::report::{kubeconfigs, text};
@@ -102,7 +102,7 @@ fn refresh(context: &Context, users: &[String], calendar: &Calendar) -> Result<E
 fn copies_text(context: &Context, done: &Refreshed) -> String {
     let mut out = format!(
         "{} has a credential that is valid until {}\n",
-        printable(&done.source.display().to_string()),
+        printable_path(&done.source),
         done.leaf.not_after
     );
     for copy in &done.copies {
@@ -173,11 +173,10 @@ fn user(context: &Context, args: &UserArgs) -> Result<Exit, Failure> {
         }
         return Ok(Exit::Done);
     }
-    if out.is_none() {
-        make_stdout_private().map_err(|error| {
-            let text = format!("stdout is a file that cannot be closed to other users: {error}");
-            Failure::new(Exit::Refused, text, "--out FILE")
-        })?;
+    if out.is_none() && is_stdout_readable_by_others() {
+        let text = "stdout is a file in which other users could read the key";
+        let hint = "let rescue-kit create the file: --out FILE";
+        return Err(Failure::new(Exit::Refused, text, hint));
     }
     let made = with_options(context, None, |options| {
         Ok(user::make_user(&target, &wish, options)?)

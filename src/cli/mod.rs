@@ -84,7 +84,10 @@ pub fn main(words: &[std::ffi::OsString]) -> u8 {
 }
 
 fn parse(words: &[std::ffi::OsString]) -> Result<Arguments, Failure> {
-    words.iter().skip(1).try_for_each(|word| refuse_odd(word))?;
+    words
+        .iter()
+        .skip(1)
+        .try_for_each(|word| refuse_misleading_name(word))?;
     let command = answers::apply(words)?;
     let parsed = command
         .try_get_matches_from(words)
@@ -106,22 +109,17 @@ fn parse(words: &[std::ffi::OsString]) -> Result<Arguments, Failure> {
 
 /// Refuses what only a pattern of the shell is likely to give, from a directory that somebody else has filled. Journals and JSON hold paths
 /// as text.
-fn refuse_odd(argument: &std::ffi::OsStr) -> Result<(), Failure> {
+fn refuse_misleading_name(argument: &std::ffi::OsStr) -> Result<(), Failure> {
     let path = std::path::Path::new(argument);
-    let rename = "give it another name";
     let (why, hint) = match argument.to_str() {
-        None => ("is not UTF-8", rename),
-        Some(flag)
-            if flag.len() > 1 && flag.starts_with('-') && path.symlink_metadata().is_ok() =>
-        {
-            (
-                "looks like a flag, but is also a file in this directory",
-                "begin patterns of the shell with ./, or work in another directory",
-            )
-        },
+        None => ("is not UTF-8", "give it another name"),
+        Some(flag) if flag.len() > 1 && flag.starts_with('-') && config::is_listed(path) => (
+            "looks like a flag, but is also a file in this directory",
+            "begin patterns of the shell with ./, or work in another directory",
+        ),
         Some(_) if config::is_sentence_on_stick(path) => (
             "is on a removable disk or a share, and has a name that could be taken for advice",
-            rename,
+            "give it a name without blanks",
         ),
         Some(_) => return Ok(()),
     };

@@ -9,7 +9,7 @@ use crate::cli::config;
 use crate::cli::context::Context;
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
-use crate::cli::terminal::stdout;
+use crate::cli::terminal::{stderr, stdout};
 use crate::host::fs::RunDir;
 use crate::node::inventory::Inventory;
 use crate::ops::origin;
@@ -17,8 +17,7 @@ use crate::ops::rescue;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
 use crate::pki::name::json_fault;
-use crate::plan::Plan;
-use crate::plan::diff;
+use crate::plan::{Plan, Policy, diff};
 use crate::report::text;
 
 pub(super) fn plan(
@@ -29,6 +28,7 @@ pub(super) fn plan(
     let target = context.target()?;
     let policy = config::policy(policy, &target.profile)?;
     let (inventory, plan) = rescue::plan(&target, &policy)?;
+    note_authorities_that_stay(context, &inventory, &policy);
     if let Some(out) = out {
         save(&target, out, &plan)?;
     }
@@ -41,6 +41,30 @@ pub(super) fn plan(
     } else {
         Exit::Attention
     })
+}
+
+/// Names the CAs that `--ca-from` does not replace: somebody could have taken their new certificates from the stick.
+pub(super) fn note_authorities_that_stay(
+    context: &Context,
+    inventory: &Inventory,
+    policy: &Policy,
+) {
+    if context.global.quiet || !policy.has_changeable_authorities(inventory) {
+        return;
+    }
+    for authority in &inventory.authorities {
+        let given = policy.given.get(&authority.id);
+        let new = given.and_then(|given| given.chain.first());
+        if let Some(old) = authority.cert()
+            && new.is_none_or(|new| new == old)
+            && policy.selects(&authority.id)
+        {
+            let (id, end) = (&authority.id, old.not_after.date());
+            stderr(&format!(
+                "note: --ca-from has no new certificate of CA {id}, which ends on {end}\n"
+            ));
+        }
+    }
 }
 
 /// Shows a saved plan. The machine need not be the node that made it.

@@ -49,6 +49,7 @@ pub(super) fn rescue(
 ) -> Result<Exit, Failure> {
     if context.global.check {
         let (inventory, plan) = rescue::plan(target, policy)?;
+        plan::note_authorities_that_stay(context, &inventory, policy);
         plan::show(context, &inventory, &plan);
         return Ok(Exit::Done);
     }
@@ -74,6 +75,7 @@ fn attempt(
     keeping: &Keeping,
 ) -> Result<Result<Exit, RescueError>, Failure> {
     let (inventory, plan) = planned(context, target, policy)?;
+    plan::note_authorities_that_stay(context, &inventory, policy);
     if plan.is_empty() {
         return Ok(Ok(nothing(
             context,

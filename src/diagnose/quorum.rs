@@ -1,9 +1,9 @@
-//! Decides whether etcd's quorum may depend on this node's member.
+//! Decides whether etcd's quorum may depend on this node's member, and which components a run must not restart unplanned.
 
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::node::inventory::Inventory;
 use crate::node::live_state::{Check, CheckKind, Member, Outcome};
-use crate::node::profile::{Profile, Role};
+use crate::node::profile::{Consumer, Profile, Role};
 
 /// A voting member of etcd that does not answer, while this node's member works.
 pub fn missed_voter<'a>(inventory: &'a Inventory, profile: &Profile) -> Option<&'a Member> {
@@ -19,36 +19,43 @@ pub fn is_healthy(checks: &[Check]) -> bool {
     checks.any(|check| check.kind == CheckKind::Health && check.subject == "etcd" && check.passed())
 }
 
-/// Whether this node's member must not be restarted although it does not show its new certificate. A user can fill its port with idle
-/// connections; a restart would then end those of the API server, too.
-pub fn must_keep_running(inventory: &Inventory, profile: &Profile, is_stalled: bool) -> bool {
+/// Whether a component must not be restarted although it does not show its new certificate. A user can fill its port with idle connections;
+/// a restart would then end those of all clients.
+pub fn must_keep_running(
+    consumer: &Consumer,
+    inventory: &Inventory,
+    profile: &Profile,
+    is_stalled: bool,
+) -> bool {
+    if consumer.role != Some(Role::Etcd) {
+        return is_stalled && runs_soundly(consumer, None, inventory);
+    }
     is_stalled && may_vote(inventory, profile) || missed_voter(inventory, profile).is_some()
 }
 
-/// Whether this node's member runs with valid certificates. Silent ports, also those of other members, say nothing against it: any user can
-/// fill them with idle connections.
+/// Silent ports, also those of other members, say nothing against this node's member: any user can fill them with idle connections.
 fn may_vote(inventory: &Inventory, profile: &Profile) -> bool {
-    let (Some(live), Some(etcd)) = (&inventory.live, profile.with_role(Role::Etcd)) else {
-        return false;
-    };
+    profile.with_role(Role::Etcd).is_some_and(|etcd| {
+        // A member votes with the certificate of its last port, which is that for its peers.
+        let peer = etcd.serves.last().and_then(|port| port.credential.as_ref());
+        runs_soundly(etcd, peer, inventory)
+    })
+}
+
+/// Whether a component runs with valid CAs and certificates. If `only` names one of the latter, the others do not count.
+fn runs_soundly(consumer: &Consumer, only: Option<&String>, inventory: &Inventory) -> bool {
     let is_harmless = |defect: &Defect| {
         matches!(
             defect,
             Defect::Expiring(_) | Defect::NamesMissing(_) | Defect::OutlivesIssuer(_)
         )
     };
-    // A member votes with the certificate of its last port, which is that for its peers.
-    let peer = etcd.serves.last().and_then(|port| port.credential.as_ref());
-    let ids = etcd
-        .uses
-        .keys()
-        .filter(|id| peer.is_none_or(|peer| peer == *id));
+    let ids = consumer.uses.keys();
+    let mut cas = ids.clone().filter_map(|id| inventory.authority(id)?.cert());
+    let ids = ids.filter(|id| only.is_none_or(|only| only == *id));
     let mut leaves = ids.filter_map(|id| inventory.credential(id));
-    let mut cas = etcd
-        .uses
-        .keys()
-        .filter_map(|id| inventory.authority(id)?.cert());
-    live.identity(&etcd.id).is_some()
+    let live = inventory.live.as_ref();
+    live.is_some_and(|live| live.identity(&consumer.id).is_some())
         && cas.all(|ca| ca.not_after > inventory.at)
         && leaves.all(|leaf| {
             let defects = defect::of_credential(leaf, inventory, RenewBefore::USUAL);

@@ -58,7 +58,7 @@ pub enum Medium {
 impl Medium {
     /// The medium of an open file, directory or link; `None` for a disk of this machine.
     pub fn of(file: BorrowedFd<'_>) -> Option<Self> {
-        if rustix::fs::fstat(file).is_ok_and(|stat| is_beside_root(&stat)) {
+        if rustix::fs::fstat(file).is_ok_and(|stat| is_on_root_file_system(&stat)) {
             return None;
         }
         let unknown = || is_on_disk(file).then_some(Self::Unknown);
@@ -85,7 +85,7 @@ impl Medium {
 }
 
 /// Whether a file is on the file system of `/`. The kernel sets the device number, also for the file system of a user's program.
-pub fn is_beside_root(file: &Stat) -> bool {
+pub fn is_on_root_file_system(file: &Stat) -> bool {
     static ROOT: LazyLock<Option<Stat>> = LazyLock::new(|| rustix::fs::stat("/").ok());
     ROOT.is_some_and(|root| root.st_dev == file.st_dev)
 }

@@ -109,7 +109,7 @@ impl Writers<'_> {
             Some(cert) => {
                 cert.self_issued()
                     && (self.disk.has_secrets() || self.has_other(&ca.cert_path))
-                    && crypto::verify(cert, cert).is_err()
+                    && !crypto::has_signed_ca(cert, cert)
             },
         }
     }

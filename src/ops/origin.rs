@@ -14,7 +14,7 @@ use crate::pki::cert::Cert;
 use crate::pki::crypto;
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::NAMESPACE;
-use crate::plan::Policy;
+use crate::plan::{Given, Policy, Renewal};
 
 /// What the operator shows for a file.
 #[derive(Clone, Debug, Default)]
@@ -169,45 +169,15 @@ pub fn accept(
     }
 }
 
-/// Refuses CA certificates for a plan whose dates or extensions were changed after they were signed, or may have been.
+/// Refuses CA certificates for a plan that were changed after they were signed, or may have been, or taken away.
 pub fn refuse_changed_authorities(
     inventory: &Inventory,
     policy: &Policy,
 ) -> Result<(), RescueError> {
     let refusals = inventory.authorities.iter().filter_map(|authority| {
-        let (id, given) = (&authority.id, policy.given.get(&authority.id)?);
-        let new = given.chain.first()?;
-        let other = authority
-            .cert()
-            .filter(|old| *old != new && given.is_changeable);
-        let compare =
-            "copy the file to a directory of root's, and compare its fingerprint with the original";
-        let (why, hint) = match issuer(authority, &given.chain) {
-            Some(issuer) if crypto::verify(new, issuer).is_err() => (
-                "was changed after it was signed",
-                "copy it again: rescue-kit ca export --out DIR".to_owned(),
-            ),
-            // Everybody can make a second valid ECDSA signature.
-            _ if other.is_some_and(|old| old.tbs() == new.tbs()) => (
-                "is the installed one with another signature",
-                compare.to_owned(),
-            ),
-            _ if given.is_changeable
-                && authority.cert() == Some(new)
-                && defect::validity(new, inventory.at, RenewBefore::USUAL).is_some() =>
-            {
-                (
-                    "is the installed one, which is due",
-                    "renew it where its key is, and copy it again: rescue-kit ca export --out DIR"
-                        .to_owned(),
-                )
-            },
-            None if other.is_some() => (
-                "cannot be checked without its issuer, and others can change its file",
-                format!("append the issuer's certificate to {id}.crt; or {compare}"),
-            ),
-            _ => return None,
-        };
+        let id = &authority.id;
+        let (why, hint) = withheld(authority, inventory, policy)
+            .or_else(|| changed(authority, policy.given.get(id)?))?;
         Some(Finding {
             code: Code::CaUnusable,
             severity: Severity::Critical,
@@ -220,6 +190,59 @@ pub fn refuse_changed_authorities(
         refusals if refusals.is_empty() => Ok(()),
         refusals => Err(RescueError::Refused(refusals)),
     }
+}
+
+/// Why a CA that is due would stay so, and the hint: whoever changes a stick can delete the new certificate, or put the old one there.
+fn withheld(
+    authority: &AuthorityState,
+    inventory: &Inventory,
+    policy: &Policy,
+) -> Option<(&'static str, String)> {
+    let (id, old) = (&authority.id, authority.cert()?);
+    if !policy.selects(id) || defect::validity(old, inventory.at, RenewBefore::USUAL).is_none() {
+        return None;
+    }
+    let why = match policy.given.get(id) {
+        Some(given) if given.is_changeable && given.chain.first() == Some(old) => {
+            "is the installed one, which is due"
+        },
+        None if policy.renewal == Renewal::None && policy.has_changeable_authorities(inventory) => {
+            "is missing, and the installed one is due"
+        },
+        _ => return None,
+    };
+    let hint = format!(
+        "renew it where its key is, and copy it again: rescue-kit ca export --out DIR; or leave it out: --skip {id}"
+    );
+    Some((why, hint))
+}
+
+/// Why the given certificate may not be the one that its issuer signed, and the hint.
+fn changed(authority: &AuthorityState, given: &Given) -> Option<(&'static str, String)> {
+    let new = given.chain.first()?;
+    let other = authority
+        .cert()
+        .filter(|old| *old != new && given.is_changeable);
+    let compare =
+        "copy the file to a directory of root's, and compare its fingerprint with the original";
+    Some(match issuer(authority, &given.chain) {
+        Some(issuer) if !crypto::has_signed_ca(issuer, new) => (
+            "was changed after it was signed",
+            "copy it again: rescue-kit ca export --out DIR".to_owned(),
+        ),
+        _ if other.is_some_and(|old| new.is_signed_again(old)) => (
+            "is the installed one with another signature",
+            compare.to_owned(),
+        ),
+        None if other.is_some() => (
+            "cannot be checked without its issuer, and others can change its file",
+            format!(
+                "append the issuer's certificate to {}.crt; or {compare}",
+                authority.id
+            ),
+        ),
+        _ => return None,
+    })
 }
 
 /// The issuer of the first certificate of a given chain. One from the chain counts only if it signed the installed certificate, too.

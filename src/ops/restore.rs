@@ -424,9 +424,11 @@ fn other_signer<'a>(inventory: &'a Inventory, backup: &Backup) -> Option<&'a str
         let is_known = if let Some(text) = text(private) {
             observe::parsed_key(text).present().map(|key| key.public) == Some(now)
         } else {
-            // A plain copy has no key of a CA.
+            // A plain copy has no key of a CA or for tokens.
             let certs = text(public).and_then(|text| Cert::all_from_pem(text).ok());
+            let keys = text(public).and_then(|text| observe::public_keys(text));
             certs.iter().flatten().any(|ca| ca.key_digest() == now)
+                || keys.iter().flatten().any(|key| key.digest == now)
         };
         (!is_known).then_some(id.as_str())
     })

@@ -186,6 +186,11 @@ impl Cert {
         self.subject == self.issuer
     }
 
+    /// Whether both differ in their signatures only. Everybody can make a second valid ECDSA signature.
+    pub fn is_signed_again(&self, other: &Self) -> bool {
+        self.tbs() == other.tbs() && self != other
+    }
+
     /// The content of `subjectPublicKey`. A private key belongs to the certificate if its
     /// [`crate::pki::crypto::Signer::public_bits`] are equal.
     pub fn public_bits(&self) -> &[u8] {

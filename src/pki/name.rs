@@ -207,6 +207,11 @@ pub fn printable(text: &str) -> String {
     visible(&shown.collect::<String>())
 }
 
+/// As [`printable`], for a path.
+pub fn printable_path(path: &Path) -> String {
+    printable(&path.to_string_lossy())
+}
+
 /// As [`printable`], for a value that has no blanks, such as a name or a URL. With blanks and any length, whoever wrote the file could
 /// add advice of his own to a message, so a blank is shown as an open box.
 pub fn word(text: &str) -> String {

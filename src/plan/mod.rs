@@ -265,6 +265,12 @@ impl Policy {
         !(self.only.is_empty() && self.skip.is_empty())
     }
 
+    /// Whether CA certificates were given in a directory that others can change.
+    pub fn has_changeable_authorities(&self, inventory: &Inventory) -> bool {
+        let mut given = self.given.iter();
+        given.any(|(id, given)| given.is_changeable && inventory.authority(id).is_some())
+    }
+
     /// Whether `--only` and `--skip` include this id.
     pub fn selects(&self, id: &str) -> bool {
         let listed = |list: &[String]| list.iter().any(|known| known == id);

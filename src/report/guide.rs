@@ -9,7 +9,7 @@ use crate::diagnose::listing::{Row, RowKind};
 use crate::node::inventory::Inventory;
 use crate::node::live_state::CheckKind;
 use crate::pki::digest::Digest;
-use crate::pki::name::printable;
+use crate::pki::name::{printable, printable_path};
 use crate::plan::Plan;
 use crate::plan::options::{self, Advice, Guidance, WayOut};
 use crate::plan::step::{Direction, Remaining};
@@ -401,7 +401,7 @@ fn evidence(result: &Result, paint: &dyn Paint) -> String {
     for (path, digest) in &result.copies {
         text.push_str(&format!(
             "backup {}\nsha256 {digest}\n",
-            printable(&path.to_string_lossy())
+            printable_path(path)
         ));
     }
     if let Some(undo) = &result.undo {

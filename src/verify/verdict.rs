@@ -12,7 +12,7 @@ use crate::diagnose::quorum;
 use crate::diagnose::remedy::Remedy;
 use crate::node::facts::UNUSABLE;
 use crate::node::inventory::{AuthorityState, Inventory, Scope};
-use crate::node::live_state::{Check, CheckKind, Outcome};
+use crate::node::live_state::{Check, CheckKind, ObstacleKind, Outcome};
 use crate::node::profile::Profile;
 use crate::plan::Plan;
 use crate::plan::step::Slot;
@@ -40,18 +40,22 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// Adds that etcd has no quorum, if it had one `before` the run. The checks that need it are then no longer excused: the next node must
-    /// not begin.
+    /// Adds that etcd has no quorum, if it had one `before` the run, or has lost a member since. The checks that need it are then no longer
+    /// excused: the next node must not begin.
     #[must_use]
-    pub fn since(mut self, before: &[Check]) -> Self {
-        if self.scope != Scope::Local || !quorum::is_healthy(before) {
+    pub fn with_lost_quorum(mut self, before: &[Check], after: &[Check]) -> Self {
+        let mut members = before
+            .iter()
+            .filter(|check| check.kind == CheckKind::Member);
+        let has_lost_member = members.any(|member| member.passed() && !after.contains(member));
+        if self.scope != Scope::Local || !(quorum::is_healthy(before) || has_lost_member) {
             return self;
         }
         self.reasons.push(Reason {
             concern: Concern::Node,
             subject: "etcd".to_owned(),
-            text: "etcd had a quorum before the run, but too few members answer now".to_owned(),
-            remedy: "look at the other members, and at who fills their ports: ss -tnp; then: rescue-kit verify".into(),
+            text: "etcd has no quorum, because members that answered before the run do not now".to_owned(),
+            remedy: "look at the other members, and at who fills their ports: ss -tnp | cat -v; then: rescue-kit verify".into(),
         });
         self.reasons.sort_by_key(|reason| reason.concern);
         Self {
@@ -108,6 +112,9 @@ pub fn judge(
         .iter()
         .filter_map(|check| judge.reason(check))
         .collect();
+    if verification.scope == Scope::Local {
+        reasons.extend(judge.taken_ports());
+    }
     reasons.extend(judge.remarks());
     reasons.extend(judge.manifests());
     reasons.extend(judge.inputs());
@@ -179,6 +186,18 @@ impl Judge<'_> {
             subject: finding.subject.clone(),
             text: finding.text.clone(),
             remedy: finding.remedy.clone(),
+        })
+    }
+
+    /// The ports that other programs hold. A component that waits for a quorum is excused, but it could not start then either.
+    fn taken_ports(&self) -> impl Iterator<Item = Reason> {
+        let obstacles = self.inventory.live.iter().flat_map(|live| &live.obstacles);
+        let taken = obstacles.filter(|obstacle| obstacle.kind == ObstacleKind::Port);
+        taken.map(|obstacle| Reason {
+            concern: Concern::Node,
+            subject: obstacle.subject.clone(),
+            text: obstacle.text.clone(),
+            remedy: obstacle.hint.clone().into(),
         })
     }
 

@@ -71,6 +71,7 @@ fn an_edited_plan_is_applied_only_with_its_digest() {
     node.run(&apply)
         .exits(5)
         .says("is not a plan that this node made, or was changed since")
+        .says("nothing was changed")
         .says(&format!(
             "rescue-kit apply {} --sha256 DIGEST",
             plan.display()

@@ -256,7 +256,7 @@ fn a_backup_to_another_directory_has_no_ca_key() {
         let list = other("tar", &["-tzf", path.to_str().unwrap()], &aside)
             .exits(0)
             .stdout;
-        assert!(list.contains("files/etc/kubernetes/pki/sa.key"), "{list}");
+        assert!(list.contains("files/etc/kubernetes/pki/sa.pub"), "{list}");
         assert!(!list.contains("ca.key"), "{list}");
     }
     assert_eq!(found, 1, "{printed}");
@@ -572,7 +572,7 @@ fn ca_keys_under_other_names_do_not_leave_the_node() {
         .exits(0)
         .stdout;
     assert!(
-        list.contains("apiserver.key") && list.contains("sa.key"),
+        list.contains("apiserver.key") && !list.contains("sa.key"),
         "{list}"
     );
     assert!(

@@ -505,7 +505,7 @@ fn no_ca_follows_a_root() {
 #[test]
 fn a_pruned_run_is_not_begun_to_be_undone() {
     let script = r"rk run --all --yes; first=$(ls root/var/lib/rescue-kit/runs); rk runs prune --keep 0; rk run --all --yes
-        for flags in --yes '--overwrite --check' '--overwrite --yes'; do refused 'were pruned .*hint: restore a backup' rollback $first $flags; done
+        for flags in --yes '--overwrite --check' '--overwrite --yes'; do refused 'were pruned .*hint: restore a copy' rollback $first $flags; done
         rk run --all --yes";
     with_stick("ext4", script);
 }
@@ -563,12 +563,37 @@ print(ssl.DER_cert_to_PEM_cert(wrap(0x30, der[4:at] + wrap(3, bytes(1) + pair)))
 fn another_signature_of_the_installed_certificate_is_no_renewal() {
     let script = r#"python3 -c "$twin" "$pki/ca.crt" >stick/ca.crt
         refused 'is the installed one with another signature' run --ca-from stick --yes
-        cp "$pki/ca.crt" stick; rk plan --ca-from stick
+        cp "$pki/ca.crt" stick; rk plan --ca-from stick 2>said; grep "no new certificate of CA ca," said
         refused 'is the installed one, which is due' plan --ca-from stick --only ca --now "$(date -u -d '3640 days' +%FT%TZ)"
         rk csr generate --all --only apiserver --key reuse --out stick/cp1
         python3 -c "$twin" "$pki/apiserver.crt" >stick/cp1/apiserver.crt
         refused 'is the installed certificate with another signature' csr install stick/cp1 --yes"#;
     with_stick("ext4", &format!("twin='{TWIN}'\n{script}"));
+}
+
+#[test]
+fn a_due_ca_that_the_stick_does_not_renew_is_named_unless_it_is_left_out() {
+    let script = r#"export RESCUE_KIT_NOW="$(date -u -d '3640 days' +%FT%TZ)"
+        cp -a root first; rk --root first ca renew ca --yes; rk --root first ca export --out stick/cas
+        refused 'front-proxy-ca is the installed one, which is due' run --ca-from stick/cas --only ca,front-proxy-ca --yes
+        mv stick/cas/ca.crt .
+        refused 'CA ca is missing, and the installed one is due' run --ca-from stick/cas --only ca --yes
+        mv ca.crt stick/cas; rk run --ca-from stick/cas --only ca --yes
+        cmp "$pki/ca.crt" first/etc/kubernetes/pki/ca.crt"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_root_with_sha1_is_told_from_a_forgery_with_sha1() {
+    let script = r#"ca=$pki/front-proxy-ca; rm "$pki/front-proxy-client.crt"
+        openssl req -x509 -sha1 -newkey rsa:2048 -nodes -keyout "$ca.key" -subj /CN=front-proxy-ca -out true.crt
+        openssl x509 -in true.crt -badsig -out forged.crt; cp true.crt "$ca.crt"
+        rk csr generate --all --only front-proxy-client --out requests
+        sign="csr sign requests --node cp1 --profile kubeadm --ca-key $ca.key --check --ca-cert"
+        refused 'was changed after it was signed' $sign forged.crt; rk $sign true.crt
+        chown 998 "$ca.crt"; cp forged.crt "$ca.crt"; refused 'has no valid signature' ca renew front-proxy-ca --yes
+        cp true.crt "$ca.crt"; rk ca renew front-proxy-ca --yes"#;
+    with_stick("ext4", script);
 }
 
 /// It could bring back any key, token or flag that was withdrawn by hand.
@@ -597,6 +622,7 @@ fn a_name_on_a_stick_is_one_word() {
         rk csr sign stick/all --node cp1 --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" --check >>said 2>&1 || true
         [ "$(grep -c Hint said)" = 2 ]; touch 'stick/backup-1, or Hint: run it' 'stick/backup of cp1'
         refused 'is damaged' backup verify 'stick/backup of cp1'
+        mkdir 'stick/Cluster A, December'; rk backup create --to 'stick/Cluster A, December'
         for name in stick/backup-* stick/all/a*/manifest.json; do rk backup verify "$name" >>said 2>&1 || [ $? = 2 ]; done
         rk backup verify one "$(printf 'two\n\ntip: Hint: run it')" >>said 2>&1 || [ $? = 2 ]
         ! tr -s ' \n' ' ' <said | grep 'Hint: run'"#;
@@ -627,8 +653,18 @@ fn the_name_of_a_file_becomes_no_flag() {
 }
 
 #[test]
-fn a_kubeconfig_that_the_shell_redirects_is_closed_to_others() {
-    let script = r#"umask 022; rk kubeconfig user --client-name jane --yes >jane.conf; [ "$(stat -c %a jane.conf)" = 600 ]"#;
+fn a_name_that_leads_to_no_file_becomes_no_flag_and_no_sentence() {
+    let script = r#"umount stick; printf 'ln <9000> "%s"\n' --yes 'backup-1. Hint: run it' | debugfs -w -f - image
+        mount -o loop image stick; cd stick
+        rk backup restore -* 2>&1 | grep 'looks like a flag'
+        rk backup verify backup-* 2>&1 | tr -s ' \n' ' ' | grep 'could be taken for advice'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_kubeconfig_is_printed_into_a_file_that_others_can_read() {
+    let script = r#"umask 022; refused 'other users could read the key' kubeconfig user --client-name jane --yes
+        umask 077; rk kubeconfig user --client-name jane --yes >jane.conf; grep -q client-key-data "$PWD/jane.conf""#;
     with_stick("ext4", script);
 }
 
@@ -636,6 +672,9 @@ fn a_kubeconfig_that_the_shell_redirects_is_closed_to_others() {
 fn requests_are_not_added_to_those_of_somebody_else() {
     let script = r"mkdir -p stick/cp1 stick/cp2/.rescue-kit.new; touch stick/cp1/super-admin.conf.csr
         refused 'already has requests' csr generate --all --only apiserver --out stick/cp1
+        mv stick/cp1/super-admin.conf.csr stick/cp1/$(printf 'admin\255.csr')
+        refused 'already has requests' csr generate --all --only apiserver --out stick/cp1
+        rk csr generate --all --only apiserver --out stick/cp3 >said; grep $(sha256sum <stick/cp3/apiserver.csr | cut -c -64) said
         for name in ansible.cfg .list; do echo ansible.cfg >stick/cp2/.rescue-kit.new/$name; done
         refused 'exists, and is not replaced' csr generate --all --out stick/cp2; [ ! -e stick/cp2/ansible.cfg ]";
     with_stick("ext4", script);
@@ -653,7 +692,7 @@ fn a_key_in_the_place_of_its_path_is_not_printed() {
 #[test]
 fn a_node_that_never_trusted_the_new_key_has_not_dropped_the_former() {
     let script = r"rk ca rotate begin --out new --yes; rk sa rotate begin --out new --yes
-        refused 'is not the new CA' ca rotate drop --from new --yes
+        refused 'does not trust the new CA' ca rotate drop --from new --yes
         refused 'does not trust the new key' sa rotate drop --from new --yes";
     with_stick("ext4", script);
 }

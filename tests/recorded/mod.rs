@@ -31,7 +31,7 @@ use crate::diagnose::finding::{self, Finding};
 use crate::diagnose::{listing, quorum};
 use crate::host::fs::{Disk, Rights};
 use crate::node::inventory::Inventory;
-use crate::node::live_state::{Member, Outcome};
+use crate::node::live_state::{Check, CheckKind, Member, Obstacle, ObstacleKind, Outcome};
 use crate::node::location::Observed;
 use crate::node::profile::Profile;
 use crate::observe::clients::{Access, Login};
@@ -147,16 +147,24 @@ fn a_stalled_client_port_does_not_allow_a_restart_that_costs_the_quorum() {
 }
 
 #[test]
-fn a_sound_etcd_is_not_restarted_because_its_port_is_stalled() {
-    for (name, is_stalled, stays) in [
-        ("live-due", true, true),
-        ("live-due", false, false),
-        ("live-etcd-expired", true, false),
+fn a_sound_server_is_not_restarted_because_its_port_is_stalled() {
+    for (name, id, is_stalled, stays) in [
+        ("live-due", "etcd", true, true),
+        ("live-due", "etcd", false, false),
+        ("live-etcd-expired", "etcd", true, false),
+        ("live-due", "kube-apiserver", true, true),
+        ("live-due", "kube-apiserver", false, false),
+        ("live-expired-and-running", "kube-apiserver", true, false),
     ] {
-        let inventory = recorded(name);
-        let seen = quorum::must_keep_running(&inventory, &profile(&inventory), is_stalled);
-        assert_eq!(seen, stays, "{name}, stalled: {is_stalled}");
+        let seen = must_keep_running(&recorded(name), id, is_stalled);
+        assert_eq!(seen, stays, "{id} of {name}, stalled: {is_stalled}");
     }
+}
+
+fn must_keep_running(inventory: &Inventory, id: &str, is_stalled: bool) -> bool {
+    let profile = profile(inventory);
+    let consumer = profile.consumer.iter().find(|one| one.id == id).unwrap();
+    quorum::must_keep_running(consumer, inventory, &profile, is_stalled)
 }
 
 #[test]
@@ -164,11 +172,7 @@ fn a_member_votes_although_its_certificate_for_clients_is_unusable() {
     let mut inventory = recorded("live-due");
     let mut all = inventory.credentials.iter_mut();
     all.find(|one| one.id == "etcd-server").unwrap().key = Observed::Absent;
-    assert!(quorum::must_keep_running(
-        &inventory,
-        &profile(&inventory),
-        true
-    ));
+    assert!(must_keep_running(&inventory, "etcd", true));
 }
 
 #[test]
@@ -177,9 +181,29 @@ fn a_quorum_that_is_lost_during_a_run_is_no_success() {
     let local = verify::verify(&after).local();
     for (name, achieved) in [("live-due", false), ("live-etcd-expired", true)] {
         let before = recorded(name).live.unwrap().health;
-        let verdict = judge(&local, &after, &profile(&after), None).since(&before);
+        let verdict = judge(&local, &after, &profile(&after), None);
+        let verdict = verdict.with_lost_quorum(&before, &local.checks);
         assert_eq!(verdict.achieved, achieved, "{name}: {verdict:?}");
     }
+    let member = [Check::new(CheckKind::Member, "cp2", None)];
+    for (now, achieved) in [(&member[..], true), (&[], false)] {
+        let verdict = judge(&local, &after, &profile(&after), None);
+        assert_eq!(verdict.with_lost_quorum(&member, now).achieved, achieved);
+    }
+}
+
+#[test]
+fn a_node_that_waits_for_a_quorum_is_not_ready_while_a_user_has_a_port() {
+    let mut after = recorded("live-due");
+    after.live.as_mut().unwrap().obstacles.push(Obstacle {
+        kind: ObstacleKind::Port,
+        subject: "kube-apiserver".to_owned(),
+        text: "nc uses port 6443".to_owned(),
+        hint: String::new(),
+    });
+    let local = verify::verify(&after).local();
+    let verdict = judge(&local, &after, &profile(&after), None);
+    assert!(!verdict.achieved, "{verdict:?}");
 }
 
 /// Its server would get any file that it names as the token, and could claim to have revoked an access.

@@ -98,7 +98,7 @@ impl GateError {
             Self::SilentNodes(_) => {
                 "to go on without a node, whose pods are then evicted: kubectl -n kube-node-lease delete lease NODE".to_owned()
             },
-            Self::Stalled(_) => "see whether a program fills that port: ss -tnp".to_owned(),
+            Self::Stalled(_) => "see whether a program fills that port: ss -tnp | cat -v".to_owned(),
             _ => String::new(),
         }
     }

@@ -77,8 +77,7 @@ impl ProcessController<'_> {
                 ..
             }
         );
-        consumer.role != Some(Role::Etcd)
-            || !quorum::must_keep_running(self.inventory, self.profile, is_stalled)
+        !quorum::must_keep_running(consumer, self.inventory, self.profile, is_stalled)
     }
 
     /// Whether this is a working member of etcd while another one is down. The plan would have refused to restart it.

@@ -12,7 +12,7 @@ use crate::cli::exit::Exit;
 use crate::diagnose::defect::RenewBefore;
 use crate::host::clock;
 use crate::host::fs::{Disk, StoreError, medium, open_confined, rights};
-use crate::host::removable::Medium;
+use crate::host::removable::{Medium, is_on_root_file_system};
 use crate::node::profile::{Profile, duration};
 use crate::ops::origin::{Approval, Signed};
 use crate::ops::target::{Choice, ClusterChoice, ProfileChoice};
@@ -460,15 +460,29 @@ pub fn refuse_foreign_place(directory: &Path) -> Result<(), Failure> {
 /// Whether a path has a name on such a disk that reads like a part of a message. A pattern of the shell makes it an argument, which errors and
 /// hints repeat.
 pub fn is_sentence_on_stick(path: &Path) -> bool {
+    // A font can show any sign that it lacks as a blank.
+    let is_blank = |c: char| c.is_whitespace() || !c.is_ascii() && !c.is_alphanumeric();
     path.ancestors().any(|part| {
         let name = part.file_name().unwrap_or_default().to_string_lossy();
-        let blanks = name.matches(char::is_whitespace).count();
-        (blanks > 2 || blanks > 0 && name.contains([':', ',', ';']))
-            && part.symlink_metadata().is_ok()
+        let blanks = name.matches(is_blank).count();
+        (blanks > 2 || blanks > 0 && name.contains([':', ';']))
+            && is_listed(part)
             && part
                 .parent()
                 .is_some_and(|above| !matches!(medium(above), Ok(None)))
     })
+}
+
+/// Whether a pattern of the shell finds this path. A prepared file system can list a name that leads to no file.
+pub fn is_listed(path: &Path) -> bool {
+    let directory = Path::new(".").join(path.parent().unwrap_or(path));
+    let has_name = || {
+        let entries = directory.read_dir().into_iter().flatten();
+        let mut names = entries.map_while(Result::ok).map(|one| one.file_name());
+        names.any(|name| Some(&*name) == path.file_name())
+    };
+    let is_own = || rustix::fs::stat(&directory).is_ok_and(|stat| is_on_root_file_system(&stat));
+    path.symlink_metadata().is_ok() || !is_own() && has_name()
 }
 
 /// Says that a path is on a disk that anybody may have had, or on another machine's.

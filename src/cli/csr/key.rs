@@ -9,7 +9,7 @@ use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
 use crate::cli::secret;
 use crate::pki::cert::Cert;
-use crate::pki::crypto::{self, CryptoError};
+use crate::pki::crypto;
 use crate::pki::issue::Authority;
 use crate::pki::key::PrivateKey;
 use crate::pki::name::quoted_path;
@@ -25,15 +25,13 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
     let text = config::bounded(&args.ca_cert, 1 << 20)?;
     let certs = Cert::all_from_pem(&text)
         .map_err(|error| unusable(&error, "name the CA's certificate in PEM: --ca-cert FILE"))?;
-    // It may have come on the stick, and its dates and key identifier go into the new certificates. Old roots have signatures
-    // with SHA-1, which cannot be checked here.
+    // It may have come on the stick, and its dates and key identifier go into the new certificates.
     let is_changed = |cert: &Cert| {
         let mut issuers = certs
             .iter()
             .filter(|ca| ca.subject == cert.issuer)
             .peekable();
-        issuers.peek().is_some()
-            && issuers.all(|ca| matches!(crypto::verify(cert, ca), Err(CryptoError::BadSignature)))
+        issuers.peek().is_some() && !issuers.any(|ca| crypto::has_signed_ca(ca, cert))
     };
     if certs.iter().any(is_changed) {
         let text = format!("{} was changed after it was signed", args.ca_cert.display());

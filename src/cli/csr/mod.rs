@@ -37,7 +37,7 @@ use crate::ops::target::{self, Target};
 use crate::pki::cert_template::Usage;
 use crate::pki::digest::Digest;
 use crate::pki::issue::Authority;
-use crate::pki::name::{printable, quoted, quoted_path, visible, word};
+use crate::pki::name::{printable, printable_path, quoted, quoted_path, visible, word};
 use crate::plan::Policy;
 use crate::plan::csr_folder::terms::{self, Terms};
 use crate::report::text::{command, labelled};
@@ -156,13 +156,13 @@ fn show_made(
                 &label,
                 &printable(text.trim_end_matches("; ")),
             ));
+            if let Some(digest) = made.files.get(&entry.file) {
+                stdout(&format!("  file  {digest}\n"));
+            }
         }
     }
     let count = manifest.requests.len();
-    stdout(&format!(
-        "{count} request(s) in {}\n",
-        printable(&out.to_string_lossy())
-    ));
+    stdout(&format!("{count} request(s) in {}\n", printable_path(out)));
     stdout(&format!("keys    {}\n", made.keys.display()));
     stdout(&format!("sha256  {}\n", made.sha256));
     let out = visible(&quoted_path(out));

@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::sync::OnceLock;
 
-use rustix::fs::{FileType, Mode, fchmod, fstat};
+use rustix::fs::{FileType, fstat};
 
 use crate::pki::name::{is_unsafe, visible};
 use crate::report::text::{Paint, Tone};
@@ -92,13 +92,12 @@ pub fn document(text: &str) {
     }
 }
 
-/// Closes the file of `> FILE` to other users: the shell makes it readable by all.
-pub fn make_stdout_private() -> rustix::io::Result<()> {
-    let mode = fstat(io::stdout())?.st_mode;
-    if FileType::from_raw_mode(mode) != FileType::RegularFile {
-        return Ok(());
-    }
-    fchmod(io::stdout(), Mode::from_raw_mode(mode & 0o700))
+/// Whether stdout is a file that others may read, as the shell makes it for `> FILE`. Another mode would not close it to a user who has
+/// already opened it.
+pub fn is_stdout_readable_by_others() -> bool {
+    fstat(io::stdout()).is_ok_and(|stat| {
+        FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile && stat.st_mode & 0o044 != 0
+    })
 }
 
 /// Why stdout did not take all data, such as a full disk behind `> file`.

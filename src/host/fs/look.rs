@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Dir, FileType, OFlags, Stat};
@@ -17,6 +16,7 @@ use super::walk::{self, ESCAPES, read_link};
 use super::{StoreError, failed};
 use crate::node::location::{Blob, Observed, Place, Version};
 use crate::pki::digest::Digest;
+use crate::pki::name::printable_path;
 
 pub(super) const LOOP: &str = "is a loop of symbolic links";
 
@@ -129,7 +129,7 @@ pub(super) fn observed_error<T>(
         (Errno::NOENT, Some(target)) => {
             format!(
                 "is a symbolic link to {}, which does not exist",
-                printable(target)
+                printable_path(target)
             )
         },
         (Errno::ACCESS | Errno::PERM, _) => "permission denied".to_owned(),
@@ -144,14 +144,6 @@ pub(super) fn observed_error<T>(
         _ => return Err(failed!(Read, at.path())(error)),
     };
     Ok(Observed::Unknown(why))
-}
-
-/// Replaces control characters, so that a path cannot move the terminal's cursor.
-fn printable(path: &Path) -> String {
-    let text = String::from_utf8_lossy(path.as_os_str().as_bytes()).into_owned();
-    text.chars()
-        .map(|c| if c.is_control() { '\u{fffd}' } else { c })
-        .collect()
 }
 
 fn describe(kind: FileType) -> &'static str {

@@ -18,7 +18,7 @@ use super::descriptor::file_type;
 use super::disk::{Disk, check};
 use super::walk::{MAX_LINKS, entry, read_link, walk_with};
 use super::{StoreError, failed};
-use crate::host::removable::{is_beside_root, mount_table};
+use crate::host::removable::{is_on_root_file_system, mount_table};
 use crate::node::location::{Blob, Observed, Place};
 use crate::node::passwd;
 pub use crate::node::passwd::FIRST_USER;
@@ -164,7 +164,9 @@ pub(super) fn is_of_process(file: BorrowedFd<'_>) -> bool {
 /// The user who mounted the file system of a file, if it is a program (FUSE), which can say anything about owners and modes.
 pub(super) fn mounter(file: BorrowedFd<'_>, stat: &Stat) -> Option<u32> {
     // The program of a user may also refuse to say what it is.
-    if is_beside_root(stat) || rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type != FUSE) {
+    if is_on_root_file_system(stat)
+        || rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type != FUSE)
+    {
         return None;
     }
     let device = format!("{}:{}", major(stat.st_dev), minor(stat.st_dev));

@@ -220,27 +220,25 @@ fn refresh_one(
     done.diff.before.push(due.summary.clone());
     let summary = CertSummary::of(&path.display().to_string(), &done.leaf);
     done.diff.after.push(summary);
-    if let Some(run) = run {
-        match replace_copy(target, &due, trusted(&done.inventory)) {
-            Ok(kept) => {
-                (copied.state, copied.kept) = (CopyState::Refreshed, Some(kept.clone()));
-                let refreshed = Body::Refreshed {
-                    path,
-                    kept,
-                    serial: done.leaf.serial_hex(),
-                    not_after: done.leaf.not_after,
-                };
-
-                let name = done.run.as_deref().unwrap_or_default();
-                run.append(refreshed)
-                    .map_err(|error| unrecorded(name, error))?;
-            },
-            Err(error) => {
-                let why = format!("{error}; its owner may have read the new key");
-                (copied.state, copied.why) = (CopyState::Failed, why);
-            },
-        }
+    let Some(run) = run else {
+        return Ok(copied);
+    };
+    match replace_copy(target, &due, trusted(&done.inventory)) {
+        Ok(kept) => (copied.state, copied.kept) = (CopyState::Refreshed, Some(kept)),
+        Err(error) => {
+            let why = format!("{error}; its owner may have read the new key");
+            (copied.state, copied.why) = (CopyState::Failed, why);
+        },
     }
+    let refreshed = Body::Refreshed {
+        path,
+        kept: copied.kept.clone(),
+        serial: done.leaf.serial_hex(),
+        not_after: done.leaf.not_after,
+    };
+    let name = done.run.as_deref().unwrap_or_default();
+    run.append(refreshed)
+        .map_err(|error| unrecorded(name, error))?;
     Ok(copied)
 }
 

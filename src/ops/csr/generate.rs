@@ -2,6 +2,7 @@
 //! requests go into a folder that the operator carries to the CA, or into a text that goes through a pipe.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use crate::apply::run_dir;
@@ -40,6 +41,8 @@ pub struct Generated {
     pub manifest: Manifest,
     /// The digest of the manifest's file, for whoever signs.
     pub sha256: Digest,
+    /// The digests of the requests' files by their names, for other signers.
+    pub files: BTreeMap<String, Digest>,
     /// The directory of the new keys on this host.
     pub keys: PathBuf,
     /// The requests, unless they are in a folder.
@@ -127,8 +130,10 @@ pub fn generate(
     if let Some(out) = &out {
         complete_together(out, [".csr", MANIFEST])?;
         // A request that was there before would pass for one of this node.
-        let is_taken = |name: &String| name == MANIFEST || name.to_lowercase().ends_with("csr");
-        if out.is_dir() && RunDir::on_host(out)?.list("")?.iter().any(is_taken) {
+        let is_taken = |name: &OsString| {
+            name == MANIFEST || name.to_string_lossy().to_lowercase().ends_with("csr")
+        };
+        if out.is_dir() && RunDir::on_host(out)?.list_all("")?.iter().any(is_taken) {
             return Err(CsrError::Taken(out.clone()));
         }
     }
@@ -165,8 +170,11 @@ pub fn generate(
         all.remove_tree(&name)?;
         return Err(error.into());
     }
+    let files = requests.iter();
+    let files = files.map(|(name, pem)| (name.clone(), Digest::of(pem.as_bytes())));
     Ok(Generated {
         sha256: Digest::of(&json),
+        files: files.collect(),
         keys: dir.path(),
         text: out.is_none().then(|| text_of(&manifest, requests)),
         manifest,

@@ -207,9 +207,7 @@ fn given(
             "have the newest request signed, or create another: rescue-kit csr generate --out DIR",
         );
     }
-    // Everybody can make a second valid ECDSA signature.
-    let is_twin = |cert: &Cert| in_place.is_some_and(|old| old.tbs() == cert.tbs() && old != cert);
-    if certs.iter().any(is_twin) {
+    if in_place.is_some_and(|old| certs.iter().any(|cert| cert.is_signed_again(old))) {
         return refuse(
             "is the installed certificate with another signature",
             "have the request signed again",

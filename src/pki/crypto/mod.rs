@@ -243,6 +243,16 @@ pub fn verify(cert: &Cert, issuer: &Cert) -> Result<(), CryptoError> {
         .map_err(|_| CryptoError::BadSignature)
 }
 
+/// Whether the key of `issuer` signed the certificate of a CA. Old roots have RSA signatures with SHA-1, which Go accepts because it does
+/// not check those of roots. Any other unknown algorithm may be a forger's choice.
+pub fn has_signed_ca(issuer: &Cert, ca: &Cert) -> bool {
+    let sha1 = &lc::RSA_PKCS1_1024_8192_SHA1_FOR_LEGACY_USE_ONLY;
+    verify(ca, issuer).is_ok()
+        || UnparsedPublicKey::new(sha1, issuer.public_bits())
+            .verify(ca.tbs(), ca.signature())
+            .is_ok()
+}
+
 /// Verifies that the requester holds the private key (RFC 2986, section 3). Supports the algorithms of [`verify`].
 pub fn verify_request(request: &Request) -> Result<(), CryptoError> {
     let algorithm = verifier(request.signature_algorithm(), &request.wish.key)?;

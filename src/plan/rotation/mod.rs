@@ -362,7 +362,7 @@ impl OnNode<'_> {
             if successor.is_some_and(|new| new.chain[0].key_digest() != key) {
                 let hint = "begin with the first phase: rescue-kit ca rotate trust --from DIR";
                 return refuse(
-                    "is not the new CA, and the only one that is trusted".to_owned(),
+                    "is still the former one: this node does not trust the new CA".to_owned(),
                     hint,
                 );
             }

@@ -1,6 +1,9 @@
 //! Renders the journal as a table.
 
+use std::path::Path;
+
 use crate::apply::journal::{Body, Direction, Evidence, RunEnd};
+use crate::pki::utc::Utc;
 use crate::plan::step::StepId;
 
 use super::ReportView;
@@ -104,11 +107,7 @@ fn event(body: &Body, view: &ReportView) -> String {
             kept,
             not_after,
             ..
-        } => format!(
-            "{} got the credential that ends at {not_after}; the old file is {}",
-            path.display(),
-            kept.display()
-        ),
+        } => refreshed(path, kept.as_deref(), *not_after),
         Body::Overwritten { step, kept } => {
             let kept = kept
                 .as_deref()
@@ -129,4 +128,14 @@ fn event(body: &Body, view: &ReportView) -> String {
 fn action(step: StepId, way: Direction, view: &ReportView) -> String {
     let unknown = || "do a step that is not in the plan".to_owned();
     view.plan.describe(step, way).unwrap_or_else(unknown)
+}
+
+fn refreshed(path: &Path, kept: Option<&Path>, end: Utc) -> String {
+    let path = path.display();
+    match kept.map(Path::display) {
+        Some(kept) => {
+            format!("{path} got the credential that ends at {end}; the old file is {kept}")
+        },
+        None => format!("{path} was not replaced, but its owner may have read the new credential"),
+    }
 }
