@@ -108,9 +108,6 @@ const VALUE: &str = "rescue-kit/value";
 /// How many objects and lists an answer may have. Each takes up to 700 bytes of memory, and a worker can store millions.
 const MOST_OBJECTS: usize = 400_000;
 
-/// `serde_json` refuses a depth of 128.
-const DEEPEST: usize = 120;
-
 /// A client of one API server.
 #[derive(Clone)]
 pub struct Kube {
@@ -350,8 +347,12 @@ impl Kube {
         }
         // The response may contain a token.
         let mut body = Zeroizing::new(response.body);
-        empty_deep_values(&mut body);
-        serde_json::from_slice(&body).map_err(|_| KubeError::Malformed {
+        // Only if need be: an object that is written back would lose them.
+        let parsed = serde_json::from_slice(&body).or_else(|_| {
+            empty_managed_fields(&mut body);
+            serde_json::from_slice(&body)
+        });
+        parsed.map_err(|_| KubeError::Malformed {
             path: path.to_owned(),
             why: "it is not JSON",
         })
@@ -379,20 +380,25 @@ fn objects(json: &[u8]) -> usize {
     brackets(json).filter(|(_, opens)| *opens).count()
 }
 
-/// Empties the objects and arrays at the depth [`DEEPEST`]. A worker can nest the `managedFields` of its lease deeper than the parser
-/// follows, which would make a whole list unreadable.
-fn empty_deep_values(json: &mut [u8]) {
-    let (mut depth, mut start, mut deep) = (0_usize, 0, Vec::new());
+/// Empties the `fieldsV1` of all `managedFields`. The API returns them as a client wrote them, so a worker can make a whole list unreadable
+/// by their depth, or by bytes that are not UTF-8.
+fn empty_managed_fields(json: &mut [u8]) {
+    let (mut depth, mut start, mut found) = (0_usize, 0, Vec::new());
     for (at, opens) in brackets(json) {
-        depth += usize::from(opens);
         match (depth, opens) {
-            (DEEPEST, true) => start = at + 1,
-            (DEEPEST, false) => deep.push(start..at),
-            _ => {},
+            (0, true) if json[..at].trim_ascii_end().ends_with(br#""fieldsV1":"#) => {
+                (depth, start) = (1, at + 1);
+            },
+            (0, _) => {},
+            (_, true) => depth += 1,
+            (1, false) => {
+                depth = 0;
+                found.push(start..at);
+            },
+            (_, false) => depth -= 1,
         }
-        depth = depth.saturating_sub(usize::from(!opens));
     }
-    for inside in deep {
+    for inside in found {
         json[inside].fill(b' ');
     }
 }

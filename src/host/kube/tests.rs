@@ -410,14 +410,18 @@ fn brackets_in_strings_are_no_objects() {
 }
 
 #[test]
-fn a_lease_with_deep_fields_keeps_no_list_from_being_read() {
+fn a_lease_with_unreadable_fields_keeps_no_list_from_being_read() {
     let fake = Fake::start(|_, _, _| {
         let deep = format!(r#"{}"]\"}}"{}"#, r#"{"f:a":"#.repeat(500), "}".repeat(500));
         let mut lease = lease_object("w1");
-        lease["metadata"]["managedFields"] = json!("DEEP");
+        lease["metadata"]["managedFields"] = json!([{ "fieldsV1": "DEEP" }]);
         let list = json!({ "items": [lease, lease] }).to_string();
         (200, list.replace("\"DEEP\"", &deep))
     });
     let leases = fake.kube.leases("kube-node-lease").unwrap();
     assert_eq!(leases[1].1.holder.as_deref(), Some("w1"));
+    let mut odd = b"{\"fieldsV1\": {\"f:\xff\": {}}, \"a\": {\"b\": 1}}".to_vec();
+    empty_managed_fields(&mut odd);
+    let read: Value = serde_json::from_slice(&odd).unwrap();
+    assert_eq!(read, json!({ "fieldsV1": {}, "a": { "b": 1 } }));
 }

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
+use crate::host::clock;
 use crate::host::kube::{Kube, KubeError};
 use crate::node::facts::Facts;
 use crate::node::live_state::{Check, CheckKind};
@@ -15,6 +16,7 @@ use crate::observe::clients::Access;
 use crate::pki::csr::Request;
 use crate::pki::name::{is_id, word};
 use crate::pki::san::San;
+use crate::pki::utc::Utc;
 use crate::pki::{crypto, pem};
 
 pub(crate) const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
@@ -27,6 +29,9 @@ const CREDENTIAL: &str = "authentication.kubernetes.io/credential-id";
 /// How many requests of other nodes are shown, and how many names each may have.
 const MOST_SHOWN: usize = 5;
 const MOST_NAMES: usize = 8;
+
+/// Kubernetes deletes a request after a day, and its name is free again. A kubelet that still waits has made a newer one.
+const OLD: i64 = Utc::DAY / 2;
 
 /// This node's kubelet, if it asks the cluster for its serving certificate.
 pub(crate) struct Kubelet<'a> {
@@ -66,7 +71,7 @@ impl<'a> Kubelet<'a> {
     }
 
     /// Reports the newest waiting request of each node.
-    fn checks(&self, listed: &Value) -> Vec<Check> {
+    fn checks(&self, listed: &Value, now: Utc) -> Vec<Check> {
         let mut items: Vec<&Value> = listed["items"].as_array().into_iter().flatten().collect();
         items.sort_by_key(|item| created(item));
         let own = items.iter().rfind(|item| self.waits_for(item)).map(|item| {
@@ -77,6 +82,11 @@ impl<'a> Kubelet<'a> {
         });
         let by_node = items
             .into_iter()
+            .filter(|item| {
+                created(item)
+                    .and_then(Utc::parse)
+                    .is_none_or(|at| now.since(at) < OLD)
+            })
             .filter_map(|item| Some((waiting_node(item)?, item)));
         let others: BTreeMap<&str, &Value> =
             by_node.filter(|(node, _)| *node != self.node).collect();
@@ -92,7 +102,7 @@ pub(super) fn look(access: &Access, kube: &Kube) -> Vec<Check> {
         return Vec::new();
     };
     match kube.get(&format!("{REQUESTS}?{SERVING}")) {
-        Ok(listed) => kubelet.checks(&listed),
+        Ok(listed) => kubelet.checks(&listed, clock::system_now()),
         Err(error) => vec![Check::unchecked(
             CheckKind::Approval,
             "requests of kubelets",
@@ -166,7 +176,9 @@ fn of_others(waiting: &BTreeMap<&str, &Value>) -> Option<Check> {
             San::Dns(name) => is_host(name),
             other => matches!(other, San::Ip(_)),
         };
-        let names = names(request, node).ok();
+        // By deleting its owner, a node could have a request deleted, and make another one with that name.
+        let has_owner = !request["metadata"]["ownerReferences"].is_null();
+        let names = names(request, node).ok().filter(|_| !has_owner);
         match names.filter(|names| names.len() <= MOST_NAMES && names.iter().all(is_plain)) {
             Some(names) => {
                 let names: Vec<String> = names.iter().map(San::to_string).collect();
@@ -214,17 +226,24 @@ pub(crate) mod tests {
 
     /// What is said on cp1 about the request `csr-1` of a node.
     fn said(node: &str, credential: Option<&str>, name: &str) -> String {
+        said_about(&request(node, credential, name))
+    }
+
+    fn request(node: &str, credential: Option<&str>, name: &str) -> Value {
         let user = format!("system:node:{node}");
         let text = text("system:node:w1", "system:nodes", &[San::Dns(name.into())]);
-        let request = json!({
+        json!({
             "metadata": { "name": "csr-1" },
             "spec": { "username": user, "request": STANDARD.encode(text), "extra": { CREDENTIAL: [credential] } },
-        });
+        })
+    }
+
+    fn said_about(request: &Value) -> String {
         let kubelet = Kubelet {
             node: "cp1",
             credentials: vec!["own".to_owned()],
         };
-        let checks = kubelet.checks(&json!({ "items": [request] }));
+        let checks = kubelet.checks(&json!({ "items": [request] }), clock::system_now());
         match checks.first().map(|check| &check.outcome) {
             Some(Outcome::Fail(why)) => why.clone(),
             _ => String::new(),
@@ -245,6 +264,18 @@ pub(crate) mod tests {
         assert!(!said("w2", None, "w2").contains("csr-1"));
         for node in ["w1 approve it", &"w".repeat(254)] {
             assert_eq!(said(node, None, "w1"), "");
+        }
+    }
+
+    #[test]
+    fn a_request_whose_name_could_soon_be_that_of_another_is_not_named() {
+        for (field, value) in [
+            ("ownerReferences", json!([{ "kind": "CSINode" }])),
+            ("creationTimestamp", json!("2020-01-01T00:00:00Z")),
+        ] {
+            let mut request = request("w1", None, "w1");
+            request["metadata"][field] = value;
+            assert!(!said_about(&request).contains("csr-1"), "{field}");
         }
     }
 
