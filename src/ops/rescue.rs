@@ -753,7 +753,7 @@ fn converged(run: &Run) -> Vec<(String, Converged)> {
 }
 
 /// Rolls back after a failed step, with two exceptions. If components already restarted and all that worked before works again,
-/// the new files stay. They also stay if a component was stopped that could not start with its old certificate.
+/// the new files stay. They also stay if a component was stopped or revived that could not start with its old certificate.
 fn undo(
     target: &Target,
     mut run: Run,
@@ -817,17 +817,26 @@ fn cause_hint(source: &ApplyError) -> String {
     }
 }
 
-/// Whether the run has stopped a component that ran before, and that could not start again with its old, expired certificate.
+/// Whether the run has stopped a component that ran before, or revived one, that could not start again with its old, expired certificate.
 fn needs_new_files(target: &Target, run: &Run, context: &ApplyContext) -> bool {
-    let Some(actor) = context.actor else {
+    let Some(before) = context.actor.map(|actor| actor.inventory) else {
         return false;
     };
+    let would_stop = |inventory: &Inventory| {
+        let outage = outage::of_rollback(run, &target.disk, inventory, &target.profile);
+        outage
+            .ok()
+            .flatten()
+            .map_or_else(Vec::new, |outage| outage.stops)
+    };
+    let ran = would_stop(before);
     let mut stopped = journal::stopped(&run.plan, run.records());
-    let outage = outage::of_rollback(run, &target.disk, actor.inventory, &target.profile);
-    match outage {
-        Ok(Some(outage)) => stopped.any(|(who, _)| outage.stops.iter().any(|id| id == who)),
-        _ => false,
+    if stopped.any(|(who, _)| ran.iter().any(|id| id == who)) {
+        return true;
     }
+    let is_revived = |now: Inventory| would_stop(&now).iter().any(|id| !ran.contains(id));
+    journal::has_restarted(&run.plan, run.records())
+        && target.observe(false, Depth::Local).is_ok_and(is_revived)
 }
 
 /// Waits after a rollback until the components that worked before the run work again.

@@ -44,17 +44,19 @@ impl Verdict {
     /// excused: the next node must not begin.
     #[must_use]
     pub fn with_lost_quorum(mut self, before: &[Check], after: &[Check]) -> Self {
-        let mut members = before
-            .iter()
-            .filter(|check| check.kind == CheckKind::Member);
-        let has_lost_member = members.any(|member| member.passed() && !after.contains(member));
-        if self.scope != Scope::Local || !(quorum::is_healthy(before) || has_lost_member) {
+        let is_member = |check: &&Check| check.kind == CheckKind::Member;
+        let answered = before.iter().filter(is_member).filter(|one| one.passed());
+        let has_lost_member = answered.clone().any(|member| !after.contains(member));
+        // This node's member has no such check.
+        let members = after.iter().filter(is_member).count() + 1;
+        let had_quorum = quorum::is_healthy(before) || 2 * answered.count() > members;
+        if self.scope != Scope::Local || !(had_quorum || has_lost_member) {
             return self;
         }
         self.reasons.push(Reason {
             concern: Concern::Node,
             subject: "etcd".to_owned(),
-            text: "etcd has no quorum, because members that answered before the run do not now".to_owned(),
+            text: "etcd has no quorum: members that answered before the run went silent during it".to_owned(),
             remedy: "look at the other members, and at who fills their ports: ss -tnp | cat -v; then: rescue-kit verify".into(),
         });
         self.reasons.sort_by_key(|reason| reason.concern);

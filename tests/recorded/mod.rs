@@ -185,10 +185,11 @@ fn a_quorum_that_is_lost_during_a_run_is_no_success() {
         let verdict = verdict.with_lost_quorum(&before, &local.checks);
         assert_eq!(verdict.achieved, achieved, "{name}: {verdict:?}");
     }
-    let member = [Check::new(CheckKind::Member, "cp2", None)];
-    for (now, achieved) in [(&member[..], true), (&[], false)] {
+    let both = ["cp2", "cp3"].map(|name| Check::new(CheckKind::Member, name, None));
+    let one = &both[..1];
+    for (before, now, achieved) in [(one, one, true), (one, &[], false), (&both, &both, false)] {
         let verdict = judge(&local, &after, &profile(&after), None);
-        assert_eq!(verdict.with_lost_quorum(&member, now).achieved, achieved);
+        assert_eq!(verdict.with_lost_quorum(before, now).achieved, achieved);
     }
 }
 
