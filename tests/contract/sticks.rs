@@ -648,7 +648,10 @@ fn the_beginning_of_a_rotation_names_the_cas_that_it_leaves_out() {
 #[test]
 fn the_name_of_a_file_becomes_no_flag() {
     let script = r"cd stick; touch plan.json ./--backup-to=.hidden.json
-        rk apply *.json --yes 2>&1 | grep 'looks like a flag'";
+        rk apply *.json --yes 2>&1 | grep 'looks like a flag'
+        rk apply --backup-to=.vanished.json plan.json --yes 2>&1 | grep 'could be the name of a file'
+        rk run --all --yes --backup-to .
+        rk csr generate --all --only apiserver --out cp1 >said; grep 'csr sign ./cp1' said";
     with_stick("ext4", script);
 }
 

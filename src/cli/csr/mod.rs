@@ -165,7 +165,13 @@ fn show_made(
     stdout(&format!("{count} request(s) in {}\n", printable_path(out)));
     stdout(&format!("keys    {}\n", made.keys.display()));
     stdout(&format!("sha256  {}\n", made.sha256));
-    let out = visible(&quoted_path(out));
+    // `csr sign` takes no bare name in a working directory on a stick.
+    let here = Path::new(".");
+    let out = match config::refuse_foreign(here) {
+        Ok(()) => out.to_path_buf(),
+        Err(_) => here.join(out),
+    };
+    let out = visible(&quoted_path(&out));
     stdout("next    on the machine with the CA key, then here:\n");
     // A worker gets certificates for its own names only if the signer names it.
     let name = manifest
