@@ -753,7 +753,7 @@ fn converged(run: &Run) -> Vec<(String, Converged)> {
 }
 
 /// Rolls back after a failed step, with two exceptions. If components already restarted and all that worked before works again,
-/// the new files stay. They also stay if a component was stopped or revived that could not start with its old certificate.
+/// the new files stay. They also stay if a component could not start again with its old certificate.
 fn undo(
     target: &Target,
     mut run: Run,
@@ -817,7 +817,7 @@ fn cause_hint(source: &ApplyError) -> String {
     }
 }
 
-/// Whether the run has stopped a component that ran before, or revived one, that could not start again with its old, expired certificate.
+/// Whether a component that the run has stopped, or that runs since the restarts began, could not start with its old, expired certificate.
 fn needs_new_files(target: &Target, run: &Run, context: &ApplyContext) -> bool {
     let Some(before) = context.actor.map(|actor| actor.inventory) else {
         return false;
@@ -834,9 +834,9 @@ fn needs_new_files(target: &Target, run: &Run, context: &ApplyContext) -> bool {
     if stopped.any(|(who, _)| ran.iter().any(|id| id == who)) {
         return true;
     }
-    let is_revived = |now: Inventory| would_stop(&now).iter().any(|id| !ran.contains(id));
+    let is_needed = |now: Inventory| !would_stop(&now).is_empty();
     journal::has_restarted(&run.plan, run.records())
-        && target.observe(false, Depth::Local).is_ok_and(is_revived)
+        && target.observe(false, Depth::Local).is_ok_and(is_needed)
 }
 
 /// Waits after a rollback until the components that worked before the run work again.

@@ -146,6 +146,21 @@ fn n_a_dead_node_comes_back_by_one_more_command() {
     assert_nothing_to_do(&lab, "cp1");
 }
 
+/// A user can silence a member of etcd by filling its port.
+#[test]
+fn a_revived_node_keeps_its_certificates_although_a_peer_went_silent() {
+    let lab = ControlPlane::three();
+    lab.lab("expire", &["cp1"]);
+    lab.lab("power-cycle", &["cp1"]);
+    let (_, plan) = lab.json("cp1", &["plan"]);
+    let point = format!("act:{}:forward", step(&plan, "kube-scheduler", "prove"));
+    lab.faulty("cp1", &format!("{point}=abort"), &["run", "--yes"]);
+    lab.lab("power-off", &["cp3"]);
+    lab.faulty("cp1", &format!("{point}=error"), &["resume", "--yes"])
+        .exits(7);
+    lab.kubectl("cp1", &["get", "--raw", "/readyz"]).ok();
+}
+
 #[test]
 fn a_deadline_ends_a_run_safely() {
     let lab = ControlPlane::one();
