@@ -169,6 +169,24 @@ fn is_host(name: &str) -> bool {
     (1..=253).contains(&name.len()) && name.bytes().all(plain)
 }
 
+/// Whether a request has only the metadata that a kubelet gives it. By means of an owner or a finalizer, a node could have it deleted, and
+/// make another one under the name that the operator approves.
+fn is_as_of_kubelet(request: &Value) -> bool {
+    let usual = [
+        "creationTimestamp",
+        "generateName",
+        "managedFields",
+        "name",
+        "resourceVersion",
+        "uid",
+    ];
+    let metadata = request["metadata"].as_object().into_iter();
+    let mut keys = metadata.flat_map(|metadata| metadata.keys());
+    let suffix = name(request).strip_prefix("csr-");
+    keys.all(|key| usual.contains(&key.as_str()))
+        && suffix.is_some_and(|suffix| suffix.bytes().all(|byte| byte.is_ascii_alphanumeric()))
+}
+
 /// Shows the names itself: `kubectl describe` prints the line ends in them, so a request can look like another one there.
 fn of_others(waiting: &BTreeMap<&str, &Value>) -> Option<Check> {
     let shown = waiting.iter().take(MOST_SHOWN).map(|(node, request)| {
@@ -176,9 +194,9 @@ fn of_others(waiting: &BTreeMap<&str, &Value>) -> Option<Check> {
             San::Dns(name) => is_host(name),
             other => matches!(other, San::Ip(_)),
         };
-        // By deleting its owner, a node could have a request deleted, and make another one with that name.
-        let has_owner = !request["metadata"]["ownerReferences"].is_null();
-        let names = names(request, node).ok().filter(|_| !has_owner);
+        let names = names(request, node)
+            .ok()
+            .filter(|_| is_as_of_kubelet(request));
         match names.filter(|names| names.len() <= MOST_NAMES && names.iter().all(is_plain)) {
             Some(names) => {
                 let names: Vec<String> = names.iter().map(San::to_string).collect();
@@ -194,7 +212,7 @@ fn of_others(waiting: &BTreeMap<&str, &Value>) -> Option<Check> {
     );
     // No ready command: a node can ask for the name or the address of an API server.
     let hint = "approve only a request that is named here, and only if all its names and addresses are that node's own and no \
-                API server's: kubectl certificate approve NAME";
+                API server's: kubectl certificate approve <NAME>";
     let check = Check::new(CheckKind::Approval, "other nodes", Some(why)).with_hint(hint);
     (!waiting.is_empty()).then_some(check)
 }
@@ -271,6 +289,8 @@ pub(crate) mod tests {
     fn a_request_whose_name_could_soon_be_that_of_another_is_not_named() {
         for (field, value) in [
             ("ownerReferences", json!([{ "kind": "CSINode" }])),
+            ("deletionTimestamp", json!("2020-01-01T00:00:00Z")),
+            ("name", json!("csr-1.")),
             ("creationTimestamp", json!("2020-01-01T00:00:00Z")),
         ] {
             let mut request = request("w1", None, "w1");
