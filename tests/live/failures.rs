@@ -98,6 +98,20 @@ fn a_failed_step_is_undone() {
 }
 
 #[test]
+fn a_rollback_restarts_no_server_that_reloads_its_files() {
+    let lab = ControlPlane::one();
+    let before = lab.containers("cp1");
+    let only = "--only=apiserver,etcd-server";
+    lab.kit("cp1", &["run", "--all", only, "--yes"]).ok();
+    lab.kit("cp1", &["rollback", "--yes"]).ok();
+    let after = lab.containers("cp1");
+    for server in ["etcd", "kube-apiserver"] {
+        assert_eq!(after[server], before[server], "{server}");
+    }
+    lab.kit("cp1", &["verify"]).ok();
+}
+
+#[test]
 fn a_run_that_died_is_undone_or_finished() {
     let lab = ControlPlane::one();
     expire_due(&lab);

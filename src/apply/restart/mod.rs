@@ -204,9 +204,11 @@ impl<'a> ProcessController<'a> {
                 self.put_back(consumer)
             },
             (ProcessAction::Stop, Direction::Forward) => self.stop(consumer),
-            // etcd reads the old files as it read the new ones.
+            // It reads the old files as it read the new ones. A restart would free its port for a user who made the run fail.
             (ProcessAction::Prove(proof), Direction::Back)
-                if proof.reload.is_some() && self.holds_quorum(consumer) =>
+                if let Some(reload) = proof.reload
+                    && (self.holds_quorum(consumer)
+                        || !held && !self.misses_reload(consumer, reload)) =>
             {
                 Ok(Converged::default())
             },

@@ -32,22 +32,15 @@ impl ProcessController<'_> {
         let watch = Instant::now();
         let mut done = Converged::default();
         let mut proof = proof.clone();
-        if let Some(reload) = proof.reload {
-            let wait = Wait {
-                who: &consumer.id,
-                consumer: None,
-                by: self.until(Duration::from_secs(reload.into())),
-                every: TICK,
-            };
-            let reloaded = self.wait(&wait, || self.serves_files(consumer));
-            if reloaded.is_err_and(|why| self.needs_restart(consumer, &why)) {
-                proof.was = self.name_of(consumer);
-                done.before.clone_from(&proof.was);
-                self.restart(consumer)?;
-                done.seen.push(format!(
-                    "did not read its files within {reload} s, and was restarted"
-                ));
-            }
+        if let Some(reload) = proof.reload
+            && self.misses_reload(consumer, reload)
+        {
+            proof.was = self.name_of(consumer);
+            done.before.clone_from(&proof.was);
+            self.restart(consumer)?;
+            done.seen.push(format!(
+                "did not read its files within {reload} s, and was restarted"
+            ));
         }
         let wait = Wait {
             who: &consumer.id,
@@ -66,6 +59,18 @@ impl ProcessController<'_> {
         done.local = self.local.get();
         done.took_ms = millis(watch);
         Ok(done)
+    }
+
+    /// Waits up to `seconds` until a component has read its files by itself; returns whether it must be restarted instead.
+    pub(super) fn misses_reload(&self, consumer: &Consumer, seconds: u32) -> bool {
+        let wait = Wait {
+            who: &consumer.id,
+            consumer: None,
+            by: self.until(Duration::from_secs(seconds.into())),
+            every: TICK,
+        };
+        let reloaded = self.wait(&wait, || self.serves_files(consumer));
+        reloaded.is_err_and(|why| self.needs_restart(consumer, &why))
     }
 
     /// Whether to restart a component that does not serve its files.
