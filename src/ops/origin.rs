@@ -226,7 +226,7 @@ fn changed(authority: &AuthorityState, given: &Given) -> Option<(&'static str, S
     let compare =
         "copy the file to a directory of root's, and compare its fingerprint with the original";
     Some(match issuer(authority, &given.chain) {
-        Some(issuer) if !crypto::has_signed_ca(issuer, new) => (
+        Some(issuer) if crypto::verify(new, issuer).is_err() => (
             "was changed after it was signed",
             "copy it again: rescue-kit ca export --out DIR".to_owned(),
         ),

@@ -583,6 +583,19 @@ fn a_due_ca_that_the_stick_does_not_renew_is_named_unless_it_is_left_out() {
     with_stick("ext4", script);
 }
 
+/// Go checks the signature of an intermediate CA, and refuses SHA-1.
+#[test]
+fn an_intermediate_ca_with_sha1_is_not_installed() {
+    let script = r#"ca=$pki/front-proxy-ca.crt; cp "$ca" own.crt
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=company -days 9000 -keyout root.key -out root.crt
+        signed() { openssl x509 -in own.crt -CA root.crt -CAkey root.key "$@"; cat root.crt; }
+        signed -days 3000 >installed; cp installed "$ca"
+        signed -days 4000 -sha1 >stick/front-proxy-ca.crt
+        refused 'the given certificate of CA front-proxy-ca' run --ca-from stick --only front-proxy-ca --check
+        signed -days 4000 >stick/front-proxy-ca.crt; rk run --ca-from stick --only front-proxy-ca --check"#;
+    with_stick("ext4", script);
+}
+
 #[test]
 fn a_root_with_sha1_is_told_from_a_forgery_with_sha1() {
     let script = r#"ca=$pki/front-proxy-ca; rm "$pki/front-proxy-client.crt"
