@@ -33,7 +33,8 @@ pub fn must_keep_running(
     is_stalled && may_vote(inventory, profile) || missed_voter(inventory, profile).is_some()
 }
 
-/// Silent ports, also those of other members, say nothing against this node's member: any user can fill them with idle connections.
+/// Whether this node's member runs with valid certificates. Silent ports, also those of other members, say nothing against it: any user can
+/// fill them with idle connections.
 fn may_vote(inventory: &Inventory, profile: &Profile) -> bool {
     profile.with_role(Role::Etcd).is_some_and(|etcd| {
         // A member votes with the certificate of its last port, which is that for its peers.

@@ -142,8 +142,8 @@ fn tables() -> [String; 2] {
     })
 }
 
-/// The lines of a table up to the last listening socket, as far as they come in time: the kernel needs minutes for the sockets that one user
-/// can open.
+/// The lines of a table up to the last listening socket, as far as they come in time: the kernel's time grows with the square of
+/// the sockets that a user opens.
 fn head(table: impl BufRead, end: Instant) -> String {
     let lines = table.lines().map_while(Result::ok).enumerate();
     let lines = lines.take_while(|(index, line)| {

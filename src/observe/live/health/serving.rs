@@ -23,7 +23,7 @@ pub(crate) const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigni
 
 const SERVING: &str = "fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-serving";
 
-/// Since Kubernetes 1.32, a request says here with which client certificate it was made.
+/// Here a request says with which client certificate it was made. Kubernetes 1.37 does; older releases may not.
 const CREDENTIAL: &str = "authentication.kubernetes.io/credential-id";
 
 /// How many requests of other nodes are shown, and how many names each may have.
@@ -111,7 +111,7 @@ pub(super) fn look(access: &Access, kube: &Kube) -> Vec<Check> {
     }
 }
 
-/// The names in a request of this node's kubelet, or why it is no plain request for a serving certificate.
+/// The names in a request of the kubelet of `node`, or why it is no plain request for a serving certificate.
 pub(crate) fn names(request: &Value, node: &str) -> Result<Vec<San>, String> {
     let text = request["spec"]["request"].as_str().unwrap_or_default();
     let text = STANDARD.decode(text).unwrap_or_default();
