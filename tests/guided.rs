@@ -340,6 +340,28 @@ fn a_second_copy_of_the_backup_is_written_to_the_chosen_directory() {
 }
 
 #[test]
+fn a_second_copy_for_a_stick_is_encrypted() {
+    let node = Node::real("p256", "expired");
+    let script = r#"cd "$1/.."; mkdir stick; truncate --size 16M image; chown 1000 image; mkfs.ext4 -q image; mount -o loop image stick
+        "$0" --root "$1"; echo strong | "$0" backup verify stick/backup-*.age --passphrase-file -"#;
+    let root = node.root.to_str().unwrap();
+    let words = ["unshare", "--mount", "sh", "-euc", script, BINARY, root];
+    let mut terminal = Terminal::start(CONSOLE, &words, &[]);
+    answer_first(&mut terminal, 3);
+    answer(&mut terminal, "another directory choice [1]", "2");
+    let stick = node.root.with_file_name("stick");
+    answer(&mut terminal, "directory [none]", stick.to_str().unwrap());
+    answer(&mut terminal, "names to add", "");
+    answer(&mut terminal, "--encrypt-to=passphrase", "2");
+    for question in ["Passphrase of the copies", "once more"] {
+        terminal.wait_for_secret(question);
+        terminal.type_text("strong");
+        terminal.press(Key::Enter);
+    }
+    assert_eq!(terminal.exit(), 0);
+}
+
+#[test]
 fn a_dumb_terminal_gets_no_escape_sequence() {
     let node = Node::real("p256", "expired");
     let mut terminal = guide_with(&node, CONSOLE, &[("TERM", "dumb")]);

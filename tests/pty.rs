@@ -192,9 +192,20 @@ impl Terminal {
     /// Like [`Terminal::wait_for`], and then waits until the program reads single keys.
     #[track_caller]
     pub(crate) fn wait_for_question(&mut self, text: &str) {
+        self.wait_without(LocalModes::ICANON, text);
+    }
+
+    /// Like [`Terminal::wait_for`], and then waits until the terminal hides what is typed.
+    #[track_caller]
+    pub(crate) fn wait_for_secret(&mut self, text: &str) {
+        self.wait_without(LocalModes::ECHO, text);
+    }
+
+    #[track_caller]
+    fn wait_without(&mut self, mode: LocalModes, text: &str) {
         self.wait_for(text);
         let deadline = Instant::now() + PATIENCE;
-        while self.reads_lines() {
+        while self.has(mode) {
             self.read(Instant::now() + GLANCE);
             assert!(
                 Instant::now() < deadline,
@@ -287,12 +298,9 @@ impl Terminal {
         flat(&since.join(" ")).contains(&flat(text))
     }
 
-    fn reads_lines(&self) -> bool {
+    fn has(&self, mode: LocalModes) -> bool {
         let line = self.line.as_ref().unwrap();
-        tcgetattr(line)
-            .unwrap()
-            .local_modes
-            .contains(LocalModes::ICANON)
+        tcgetattr(line).unwrap().local_modes.contains(mode)
     }
 }
 

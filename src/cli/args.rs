@@ -372,7 +372,7 @@ pub struct Restarts {
     /// Start the controller manager only when every kubelet reports, so that it evicts no pods of nodes that start late
     #[arg(long, env = "RESCUE_KIT_HOLD_CONTROLLERS", value_parser = FalseyValueParser::new())]
     pub hold_controllers: bool,
-    /// Approve the kubelet's request for a serving certificate, if it names only this node
+    /// Approve the kubelet's request for a serving certificate, if the kubelet made it and it names only this node
     #[arg(long, env = "RESCUE_KIT_APPROVE_SERVING", value_parser = FalseyValueParser::new())]
     pub approve_serving: bool,
     /// Restart this node's etcd member although another member does not answer
@@ -420,7 +420,7 @@ pub struct ApprovalArgs {
 
 #[derive(Args, Clone, Debug, Default)]
 pub struct Keeping {
-    /// Write a second copy of the backup to this directory, without the keys of CAs and tokens unless it is encrypted
+    /// Write a second copy of the backup to this directory, without the keys of CAs and tokens unless it is encrypted, as it must be on a stick
     #[arg(long, value_name = "DIR", env = "RESCUE_KIT_BACKUP_TO")]
     pub backup_to: Option<PathBuf>,
     #[command(flatten)]
@@ -608,7 +608,7 @@ pub struct CaBundle {
 pub enum BackupCommand {
     /// Create a backup and verify it
     Create {
-        /// Write the backup to this directory, without the keys of CAs and tokens unless it is encrypted [default: below the state directory]
+        /// Write the backup to this directory, without the keys of CAs and tokens unless it is encrypted, as it must be on a stick [default: below the state directory]
         #[arg(long, value_name = "DIR")]
         to: Option<PathBuf>,
         #[command(flatten)]

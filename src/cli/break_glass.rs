@@ -27,7 +27,7 @@ use crate::ops::access::revoke::Taken;
 use crate::ops::failure::AccessError;
 use crate::ops::runs;
 use crate::ops::target::Target;
-use crate::pki::name::printable;
+use crate::pki::name::{is_object_name, printable};
 use crate::report::ics::Event;
 use crate::report::text::labelled;
 
@@ -35,7 +35,7 @@ use crate::report::text::labelled;
 const WARN: i64 = 600;
 
 pub(super) fn break_glass(context: &Context, args: &BreakGlassArgs) -> Result<Exit, Failure> {
-    if !temporary_access::is_name(&args.role) {
+    if !is_object_name(&args.role) {
         let text = format!(
             "`{}` is not a valid ClusterRole name",
             printable(&args.role)
@@ -172,15 +172,13 @@ fn access_method<'a>(
         return Ok(AccessMethod::Best);
     };
     let parts = account.split_once('/');
-    let named = parts.filter(|(namespace, name)| {
-        temporary_access::is_name(namespace) && temporary_access::is_name(name)
-    });
+    let named = parts.filter(|(namespace, name)| is_object_name(namespace) && is_object_name(name));
     let uid = args.uid.as_deref();
     let (namespace, name) = named.ok_or_else(|| {
         let text = format!("`{}` is not a ServiceAccount name", printable(account));
         Failure::usage(text, "--service-account NAMESPACE/NAME")
     })?;
-    if uid.is_some_and(|uid| !temporary_access::is_name(uid)) {
+    if uid.is_some_and(|uid| !is_object_name(uid)) {
         return Err(Failure::usage(
             "the value of --uid is not a valid UID",
             "--uid UID",

@@ -295,7 +295,7 @@ impl EndsProgram for RescueError {
             Self::Copy {
                 source: CopyError::Readable,
                 ..
-            } => Ending::refused("mount FAT with -o umask=077,uid=0, or: --encrypt-to passphrase"),
+            } => Ending::refused("encrypt it: --encrypt-to passphrase"),
             Self::Store(error) => error.ending(),
             Self::Run(error) => error.ending(),
             Self::Refused(refusals) => Ending::for_reasons(refusals),

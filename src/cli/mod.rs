@@ -27,6 +27,7 @@ mod pages;
 #[cfg(any(test, fuzzing))]
 #[path = "../../fuzz/parsers.rs"]
 pub mod parsers;
+mod patterns;
 mod plan;
 mod preview;
 mod profile;
@@ -38,8 +39,6 @@ mod runs;
 mod secret;
 pub mod terminal;
 mod verify;
-
-use std::path::Path;
 
 use clap::FromArgMatches;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -89,12 +88,12 @@ fn parse(words: &[std::ffi::OsString]) -> Result<Arguments, Failure> {
     words
         .iter()
         .skip(1)
-        .try_for_each(|word| refuse_misleading_name(word))?;
-    refuse_flags_of_pattern(words)?;
-    let command = answers::apply(words)?;
-    let parsed = command
-        .try_get_matches_from(words)
-        .and_then(|matches| Arguments::from_arg_matches(&matches));
+        .try_for_each(|word| patterns::refuse_misleading_name(word))?;
+    let matches = answers::apply(words)?.try_get_matches_from(words);
+    if let Ok(matches) = &matches {
+        patterns::refuse_bare_paths(matches)?;
+    }
+    let parsed = matches.and_then(|matches| Arguments::from_arg_matches(&matches));
     let parsed = parsed.map(|mut arguments| {
         if csr::answers_with_text(&arguments) {
             arguments.global.output = Output::Json;
@@ -108,55 +107,6 @@ fn parse(words: &[std::ffi::OsString]) -> Result<Arguments, Failure> {
         },
         _ => misuse(error),
     })
-}
-
-/// Refuses what only a pattern of the shell is likely to give, from a directory that somebody else has filled. Journals and JSON hold paths
-/// as text.
-fn refuse_misleading_name(argument: &std::ffi::OsStr) -> Result<(), Failure> {
-    let path = Path::new(argument);
-    let (why, hint) = match argument.to_str() {
-        None => ("is not UTF-8", "give it another name"),
-        Some(flag) if flag.len() > 1 && flag.starts_with('-') && config::is_listed(path) => (
-            "looks like a flag, but is also a file in this directory",
-            "begin patterns of the shell with ./, or work in another directory",
-        ),
-        Some(_) if config::is_sentence_on_stick(path) => (
-            "is on a removable disk or a share, and has a name that could be taken for advice",
-            "give it a name without blanks",
-        ),
-        Some(_) => return Ok(()),
-    };
-    let text = format!("`{}` {why}", word(&argument.to_string_lossy()));
-    Err(Failure::usage(text, hint))
-}
-
-/// The flags that send keys to a stick, or make a file there trusted.
-const FLAGS_OF_TRUST: [&str; 4] = [
-    "--backup-to",
-    "--encrypt-to",
-    "--sha256",
-    "--without-digest",
-];
-
-/// Refuses such a flag if a pattern such as `*.json` may have found it on a stick. A prepared file system can hide a name after the shell
-/// has listed it, but the pattern must find a true file, too.
-fn refuse_flags_of_pattern(words: &[std::ffi::OsString]) -> Result<(), Failure> {
-    let words = words.iter().skip(1).filter_map(|word| word.to_str());
-    let mut flags = words.clone().filter_map(|word| word.split('=').next());
-    let Some(flag) = flags.find(|flag| FLAGS_OF_TRUST.contains(flag)) else {
-        return Ok(());
-    };
-    let mut bare = words.filter(|word| !word.starts_with(['.', '/']));
-    let file = bare.find(|word| Path::new(word).symlink_metadata().is_ok());
-    let Some(file) = file.filter(|_| config::refuse_foreign(Path::new(".")).is_err()) else {
-        return Ok(());
-    };
-    let text = format!(
-        "{flag} could be the name of a file that a pattern of the shell found with `{}`",
-        word(file)
-    );
-    let hint = "on a removable disk or a share, begin paths with ./, or work in another directory";
-    Err(Failure::usage(text, hint))
 }
 
 /// Shortens clap's message. A pattern of the shell can make any name on a stick an argument, so arguments are shown as one word.

@@ -49,16 +49,11 @@ pub(super) fn note_authorities_that_stay(
     inventory: &Inventory,
     policy: &Policy,
 ) {
-    if context.global.quiet || !policy.has_changeable_authorities(inventory) {
+    if context.global.quiet {
         return;
     }
     for authority in &inventory.authorities {
-        let given = policy.given.get(&authority.id);
-        let new = given.and_then(|given| given.chain.first());
-        if let Some(old) = authority.cert()
-            && new.is_none_or(|new| new == old)
-            && policy.selects(&authority.id)
-        {
+        if let Some(old) = origin::kept_certificate(authority, inventory, policy) {
             let (id, end) = (&authority.id, old.not_after.date());
             stderr(&format!(
                 "note: --ca-from has no new certificate of CA {id}, which ends on {end}\n"

@@ -13,6 +13,7 @@ use crate::cli::config;
 use crate::cli::context::Context;
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
+use crate::cli::patterns;
 use crate::cli::terminal::{prompt, stderr};
 use crate::host::encryption::{self, EncryptionError, Keys, Readers};
 use crate::host::fs::is_descriptor;
@@ -166,6 +167,7 @@ pub(super) fn readers(context: &Context, args: &CopyArgs) -> Result<Option<Reade
         return Ok(Some(Readers::with_passphrase(&passphrase)));
     }
     let text = if to.starts_with("age1") || to.starts_with("ssh-") {
+        patterns::refuse_key_with_comment(to)?;
         to.clone()
     } else {
         let path = Path::new(to);
@@ -196,7 +198,7 @@ pub(super) fn refuse_unused_passphrase(args: &CopyArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The place for copies, with those who can decrypt them.
+/// The place for copies, with those who can decrypt them. Even without the keys of CAs, a copy has that of the administrator.
 pub(super) fn elsewhere<'a>(
     directory: Option<&'a Path>,
     readers: Option<&'a Readers>,
@@ -206,6 +208,11 @@ pub(super) fn elsewhere<'a>(
             "--encrypt-to is for copies that leave the node, and no place is named for them",
             "--backup-to DIR, or --to DIR for `backup create`",
         )),
+        (Some(directory), None) if let Some(place) = config::foreign(directory)? => {
+            let text = format!("{place}, where others could read the keys in a copy");
+            let hint = "encrypt it: --encrypt-to passphrase, or --encrypt-to with a public key of age or SSH";
+            Err(Failure::new(Exit::Refused, text, hint))
+        },
         (directory, readers) => Ok(directory.map(|directory| Elsewhere { directory, readers })),
     }
 }

@@ -19,6 +19,11 @@ pub fn is_healthy(checks: &[Check]) -> bool {
     checks.any(|check| check.kind == CheckKind::Health && check.subject == "etcd" && check.passed())
 }
 
+/// Whether the API server reported that it reaches etcd. It keeps its connections while a user fills etcd's ports.
+pub fn is_reached_by_api(checks: &[Check]) -> bool {
+    checks.contains(&Check::new(CheckKind::Readyz, "kube-apiserver etcd", None))
+}
+
 /// Whether a component must not be restarted although it does not show its new certificate. A user can fill its port with idle connections;
 /// a restart would then end those of all clients.
 pub fn must_keep_running(

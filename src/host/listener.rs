@@ -35,8 +35,8 @@ pub struct Listener {
 pub fn opened_by(at: SocketAddr) -> Option<u32> {
     let tables = tables();
     let mut lines = tables.iter().flat_map(|table| listening(table, at.port()));
-    let every = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
-    let answers = |ip: IpAddr| ip.to_canonical() == at.ip() || every.contains(&ip);
+    let is_every = |ip: IpAddr| ip.is_unspecified() && (ip.is_ipv6() || at.is_ipv4());
+    let answers = |ip: IpAddr| ip.to_canonical() == at.ip() || is_every(ip);
     lines.find_map(|(ip, _, uid)| answers(ip).then_some(uid))
 }
 
@@ -121,6 +121,14 @@ pub fn on_port(port: u16) -> Option<Listener> {
         })
     });
     Some(Listener { uid: *uid, process })
+}
+
+/// The real user of a process.
+pub fn user_of(pid: u32) -> Option<u32> {
+    let status = fs::read(format!("/proc/{pid}/status")).ok()?;
+    let status = String::from_utf8_lossy(&status);
+    let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
+    ids.split_whitespace().next()?.parse().ok()
 }
 
 /// Whether a process has one of these sockets open.
@@ -261,15 +269,11 @@ mod tests {
     }
 
     #[test]
-    fn an_endless_table_of_sockets_is_not_read_to_its_end() {
-        struct Endless;
-        impl io::Read for Endless {
-            fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-                io::Read::read(&mut &b"0: 0100007F:192B 00000000:0000 0A\n"[..], into)
-            }
-        }
-        let end = Instant::now() + Duration::from_millis(10);
-        head(BufReader::new(Endless), end);
+    fn a_table_of_sockets_is_read_only_until_the_time_is_over() {
+        let table = "0: 0100007F:192B 00000000:0000 0A\n".repeat(100);
+        let later = Instant::now() + Duration::from_secs(3600);
+        assert_eq!(head(table.as_bytes(), later), table);
+        assert_eq!(head(table.as_bytes(), Instant::now()), "");
     }
 
     #[test]

@@ -208,12 +208,6 @@ pub fn first_right(role: &Value) -> Option<(String, String, String)> {
     })
 }
 
-/// Whether a text is a valid name of a role, namespace or account. Such names become part of API paths and manifests.
-pub fn is_name(text: &str) -> bool {
-    let allowed = |b: u8| b.is_ascii_alphanumeric() || b"-._:".contains(&b);
-    (1..=253).contains(&text.len()) && !matches!(text, "." | "..") && text.bytes().all(allowed)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -263,13 +257,5 @@ mod tests {
         let want = ["get", "", "pods"].map(str::to_owned);
         assert_eq!(first_right(&role), Some(want.into()));
         assert_eq!(first_right(&serde_json::json!({ "rules": null })), None);
-    }
-
-    #[test]
-    fn accepts_only_names_that_are_safe_in_paths_and_manifests() {
-        assert!(is_name("view") && is_name("system:node") && is_name("a.b-c_d"));
-        for bad in ["", ".", "..", "a/b", "a\"b", "a b", "a\nb", "ä"] {
-            assert!(!is_name(bad), "{bad:?}");
-        }
     }
 }

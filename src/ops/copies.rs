@@ -32,7 +32,7 @@ const HEADROOM: u64 = 1 << 30;
 #[derive(Clone, Copy)]
 pub struct Elsewhere<'a> {
     pub directory: &'a Path,
-    /// Who can decrypt the copies; without them, a backup has no CA key.
+    /// Who can decrypt the copies; without them, a backup has no key of a CA or for tokens.
     pub readers: Option<&'a Readers>,
 }
 
@@ -290,7 +290,7 @@ fn write_proved(
     Ok((length, stored))
 }
 
-/// FAT ignores owner and mode of a new file, and is mostly mounted so that users can read it.
+/// A file system can ignore the owner and mode of a new file.
 fn refuse_readable(file: &File) -> Result<(), CopyError> {
     let meta = file.metadata()?;
     // NFS gives the files of root to `nobody`.

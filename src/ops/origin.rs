@@ -192,27 +192,39 @@ pub fn refuse_changed_authorities(
     }
 }
 
-/// Why a CA that is due would stay so, and the hint: whoever changes a stick can delete the new certificate, or put the old one there.
+/// The installed certificate of a CA, if `--ca-from` names a place that others can change and the run keeps that certificate. They could
+/// have deleted the new one, or put the old one there.
+pub fn kept_certificate<'a>(
+    authority: &'a AuthorityState,
+    inventory: &Inventory,
+    policy: &Policy,
+) -> Option<&'a Cert> {
+    let old = authority.cert()?;
+    let stays = match policy.given.get(&authority.id) {
+        Some(given) => given.is_changeable && given.chain.first() == Some(old),
+        None => policy.renewal == Renewal::None && policy.has_changeable_authorities(inventory),
+    };
+    (stays && policy.selects(&authority.id)).then_some(old)
+}
+
+/// Why a CA that is due would stay so, and the hint.
 fn withheld(
     authority: &AuthorityState,
     inventory: &Inventory,
     policy: &Policy,
 ) -> Option<(&'static str, String)> {
-    let (id, old) = (&authority.id, authority.cert()?);
-    if !policy.selects(id) || defect::validity(old, inventory.at, RenewBefore::USUAL).is_none() {
-        return None;
-    }
-    let why = match policy.given.get(id) {
-        Some(given) if given.is_changeable && given.chain.first() == Some(old) => {
-            "is the installed one, which is due"
-        },
-        None if policy.renewal == Renewal::None && policy.has_changeable_authorities(inventory) => {
-            "is missing, and the installed one is due"
-        },
-        _ => return None,
+    let (id, old) = (
+        &authority.id,
+        kept_certificate(authority, inventory, policy)?,
+    );
+    defect::validity(old, inventory.at, RenewBefore::USUAL)?;
+    let why = if policy.given.contains_key(id) {
+        "is the installed one, which is due"
+    } else {
+        "is missing, and the installed one is due"
     };
     let hint = format!(
-        "renew it where its key is, and copy it again: rescue-kit ca export --out DIR; or leave it out: --skip {id}"
+        "leave it out with --skip {id}, or renew it where its key is and copy it again: rescue-kit ca export --out DIR"
     );
     Some((why, hint))
 }
@@ -226,9 +238,13 @@ fn changed(authority: &AuthorityState, given: &Given) -> Option<(&'static str, S
     let compare =
         "copy the file to a directory of root's, and compare its fingerprint with the original";
     Some(match issuer(authority, &given.chain) {
-        Some(issuer) if crypto::verify(new, issuer).is_err() => (
+        Some(issuer) if !crypto::has_signed_ca(issuer, new) => (
             "was changed after it was signed",
             "copy it again: rescue-kit ca export --out DIR".to_owned(),
+        ),
+        Some(issuer) if !new.self_issued() && crypto::verify(new, issuer).is_err() => (
+            "is signed with SHA-1, which Kubernetes refuses for all but roots",
+            "have it signed again with SHA-256".to_owned(),
         ),
         _ if other.is_some_and(|old| new.is_signed_again(old)) => (
             "is the installed one with another signature",

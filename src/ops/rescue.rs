@@ -644,8 +644,12 @@ fn conclude(
     // A restored or rolled-back file may have expired: that was asked for.
     let is_rescue = end == RunEnd::Done && run.plan.purpose == plan::Purpose::Rescue;
     let task = is_rescue.then_some(&run.plan);
-    let verdict = judge(&seen.verification, &seen.after, &target.profile, task)
-        .with_lost_quorum(&baseline(&run), &seen.verification.checks);
+    let silent = context.actor.map(ProcessController::silent_members);
+    let verdict = judge(&seen.verification, &seen.after, &target.profile, task).with_lost_quorum(
+        &baseline(&run),
+        &silent.unwrap_or_default(),
+        &seen.verification.checks,
+    );
     if is_rescue && !verdict.achieved {
         return Err(reject(target, run, name, &seen, &verdict, options, context));
     }

@@ -265,6 +265,12 @@ pub fn is_id(text: &str) -> bool {
     (1..=100).contains(&text.len()) && !text.starts_with('.') && text.bytes().all(plain)
 }
 
+/// Whether Kubernetes could name an object so: DNS subdomains (RFC 1123), and colons and underscores, which some kinds allow.
+pub fn is_object_name(text: &str) -> bool {
+    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte);
+    (1..=253).contains(&text.len()) && !matches!(text, "." | "..") && text.bytes().all(allowed)
+}
+
 /// Whether a character could manipulate a terminal or mislead the reader.
 pub fn is_unsafe(c: char) -> bool {
     c.is_control()
@@ -411,5 +417,15 @@ mod tests {
             Name::from_der(b"\x30\x02\x02\x00").unwrap().to_string(),
             "#30020200"
         );
+    }
+
+    #[test]
+    fn accepts_only_names_that_are_safe_in_paths_and_manifests() {
+        assert!(
+            is_object_name("view") && is_object_name("system:node") && is_object_name("a.b-c_d")
+        );
+        for bad in ["", ".", "..", "a/b", "a\"b", "a b", "a\nb", "ä"] {
+            assert!(!is_object_name(bad), "{bad:?}");
+        }
     }
 }

@@ -254,6 +254,8 @@ pub struct Answers {
     pub ticket: Option<String>,
     /// The directory for a second copy of the backup.
     pub backup_to: Option<String>,
+    /// Whether that copy is encrypted with a passphrase.
+    pub has_passphrase: bool,
     /// Names to add, each `[ID=]IP|DNS`.
     pub names: Vec<String>,
 }
@@ -280,6 +282,9 @@ impl Answers {
         }
         if let Some(directory) = &self.backup_to {
             add("backup-to", directory.clone());
+        }
+        if self.has_passphrase {
+            add("encrypt-to", "passphrase".to_owned());
         }
         flags
     }
@@ -374,6 +379,7 @@ mod tests {
             operator: "A. O'Perator".to_owned(),
             ticket: Some("CHG-1".to_owned()),
             backup_to: Some("/media/stick".to_owned()),
+            has_passphrase: false,
             names: vec!["apiserver=10.0.0.9".to_owned()],
         }
     }

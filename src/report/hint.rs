@@ -7,7 +7,7 @@ use crate::pki::name::printable;
 use crate::report::text::WIDTH;
 
 /// The programs with which the commands in hints begin.
-const PROGRAMS: [&str; 24] = [
+const PROGRAMS: [&str; 25] = [
     "age",
     "cat",
     "chattr",
@@ -24,6 +24,7 @@ const PROGRAMS: [&str; 24] = [
     "mount",
     "mv",
     "openssl",
+    "ps",
     "rescue-kit",
     "rm",
     "sed",

@@ -41,15 +41,23 @@ pub struct Verdict {
 
 impl Verdict {
     /// Adds that etcd has no quorum, if it had one `before` the run, or has lost a member since. The checks that need it are then no longer
-    /// excused: the next node must not begin.
+    /// excused: the next node must not begin. `silent` names the members that did not answer at some time between.
     #[must_use]
-    pub fn with_lost_quorum(mut self, before: &[Check], after: &[Check]) -> Self {
+    pub fn with_lost_quorum(
+        mut self,
+        before: &[Check],
+        silent: &[String],
+        after: &[Check],
+    ) -> Self {
         let is_member = |check: &&Check| check.kind == CheckKind::Member;
         let answered = before.iter().filter(is_member).filter(|one| one.passed());
-        let has_lost_member = answered.clone().any(|member| !after.contains(member));
+        let is_lost = |member: &Check| silent.contains(&member.subject) || !after.contains(member);
+        let has_lost_member = answered.clone().any(is_lost);
         // This node's member has no such check.
         let members = after.iter().filter(is_member).count() + 1;
-        let had_quorum = quorum::is_healthy(before) || 2 * answered.count() > members;
+        let had_quorum = quorum::is_healthy(before)
+            || quorum::is_reached_by_api(before)
+            || 2 * answered.count() > members;
         if self.scope != Scope::Local || !(had_quorum || has_lost_member) {
             return self;
         }

@@ -2,13 +2,14 @@
 
 use crate::harness::{BINARY, Node, Ran, other};
 
-/// Mounts a new file system at `$stick`, whose name is hard to read in the table of mounts, and defines `rk` and `refused`.
+/// Mounts a new file system at `$stick`, whose name is hard to read in the table of mounts, and defines some functions.
 const PREPARE: &str = r#"
 export HOME=$PWD/home RESCUE_KIT_ROOT=$PWD/root RESCUE_KIT_DESPITE_LIBRARIES=yes
 binary=$0 odd=$(printf 'my\n\377stick') stick=$PWD/stick pki=$PWD/root/etc/kubernetes/pki
 mkdir home "$odd"; ln -s "$odd" stick
 truncate --size 128M image; chown 1000 image; "mkfs.$1" -q image >/dev/null; mount -o loop image "$odd"
 rk() { "$binary" "$@"; }
+carry_backup() { mkdir -p ~/copy; rk "$@" backup create --to ~/copy; mv ~/copy/* "$stick"; }
 # rescue-kit reads the key of its audit after it has planned, and a full pipe waits for that.
 after_plan() {
     change=$1; shift; ssh-keygen -q -t ed25519 -N '' -f key
@@ -75,7 +76,7 @@ fn the_hint_for_a_directory_on_a_stick_replaces_no_file_of_the_operator() {
 fn a_backup_on_a_stick_undoes_a_rotation_only_with_its_digest() {
     for what in ["ca", "sa"] {
         let script = format!(
-            r#"rk backup create --to stick; old=$(echo stick/backup-*)
+            r#"carry_backup; old=$(echo stick/backup-*)
             rk {what} rotate begin --out new --yes
             for phase in trust sign drop; do rk {what} rotate $phase --from new --yes
                 refused 'would undo the rotation' backup restore $old --yes
@@ -139,7 +140,7 @@ fn a_plain_copy_has_no_key_of_a_damaged_ca_and_no_kubeconfig_of_root() {
     let script = r#"cp "$pki/ca.key" "$pki/sa.key"; : >"$pki/ca.crt"; mkdir -p root/root/.kube; echo token >root/root/.kube/config
         key=$(base64 -w0 "$pki/ca.key"); echo "note: $key" | cat "$pki/apiserver.key" - >"$pki/hides.pem"
         sed "s|client-key-data:.*|client-key-data: $key|" "$pki/../admin.conf" >"$pki/hides.conf"
-        rk backup create --to stick; tar -tf stick/backup-* >names
+        carry_backup; tar -tf stick/backup-* >names
         grep -q apiserver.key names; grep -q /admin.conf names; ! grep -E '[cs]a.key|[.]kube|hides' names"#;
     with_stick("ext4", script);
 }
@@ -160,7 +161,7 @@ fn no_answers_file_names_the_readers_and_no_signer_hides_behind_another() {
 fn neither_a_renewal_nor_a_backup_of_a_wrong_clock_turns_a_rotation_around() {
     let script = r#"cp -a root other; later=$(date -u -d tomorrow +%FT%TZ)
         rk --root other --now "$later" ca renew ca --yes; rk --root other ca export --out stick/renewed
-        rk --now "$later" backup create --to stick
+        carry_backup --now "$later"
         rk ca rotate begin --out new --yes; rk ca rotate trust --from new --yes
         refused 'is being replaced' run --ca-from stick/renewed --now "$later" --yes
         cp -a root renewed; rk --root renewed --now "$later" ca renew etcd-ca --yes
@@ -202,7 +203,7 @@ fn no_spelling_of_a_path_hides_a_stick_or_a_link_out_of_a_tree() {
 
 #[test]
 fn a_rotated_key_is_closed_and_stays_replaced_if_the_node_loses_its_files() {
-    let script = r#"chmod 644 "$pki/sa.key"; rk backup create --to stick; rk sa rotate begin --out new --yes
+    let script = r#"chmod 644 "$pki/sa.key"; carry_backup; rk sa rotate begin --out new --yes
         for phase in trust sign drop; do rk sa rotate $phase --from new --yes; done
         [ "$(stat -c %a "$pki/sa.key")" = 600 ]; rm -r root/etc/kubernetes
         refused 'would undo the rotation' --profile kubeadm-worker backup restore stick/backup-* --yes"#;
@@ -214,14 +215,12 @@ fn no_plain_copy_is_written_where_every_user_can_read_it() {
     let script = r#"mkdir fat; truncate --size 16M fat.img; chown 1000 fat.img; mkfs.exfat fat.img; disk=$(losetup --find --show fat.img)
         trap 'umount fat; losetup --detach "$disk"' EXIT
         mount.exfat-fuse -o umask=022,uid=1000 "$disk" fat
-        refused 'with -o umask=077' run --all --yes --backup-to fat; [ -z "$(ls -A fat)" ]
+        refused 'encrypt it' run --all --yes --backup-to fat; refused 'encrypt it' backup create --to stick
+        [ -z "$(ls -A fat)" ]; [ "$(ls -A stick)" = lost+found ]
+        echo strong | rk run --all --yes --backup-to fat --encrypt-to passphrase --passphrase-file -
         rk ca export --out fat/public
-        umount fat; mount.exfat-fuse -o umask=077,uid=1000 "$disk" fat
-        refused 'uid=0' run --all --yes --backup-to fat
-        umount fat; mount.exfat-fuse -o umask=077 "$disk" fat
-        rk run --all --yes --backup-to fat
         chown 0 fat.img
-        for words in 'ca rotate begin --out fat/new' 'kubeconfig user --client-name jane --out fat/config' "run --state-dir $PWD/fat/state"; do
+        for words in 'run --all --backup-to fat' 'ca rotate begin --out fat/new' 'kubeconfig user --client-name jane --out fat/config' "run --state-dir $PWD/fat/state"; do
             refused 'such as FAT' $words --yes
         done"#;
     with_stick("ext4", script);
@@ -229,7 +228,7 @@ fn no_plain_copy_is_written_where_every_user_can_read_it() {
 
 #[test]
 fn the_same_key_in_other_bytes_is_no_rotation() {
-    let script = r#"rk backup create --to stick; echo >>"$pki/sa.key"; rk backup restore stick/backup-* --yes"#;
+    let script = r#"carry_backup; echo >>"$pki/sa.key"; rk backup restore stick/backup-* --yes"#;
     with_stick("ext4", script);
 }
 
@@ -285,14 +284,14 @@ fn the_certificate_of_a_new_ca_has_no_key_for_the_workers() {
 #[test]
 fn runs_that_a_stick_made_fail_cost_no_undo_data() {
     let script = r#"rk run --all --yes; run=$(ls root/var/lib/rescue-kit/runs); mount -o remount,ro "$odd"
-        refused 'ead-only' run --all --yes --backup-to stick
+        refused 'ead-only' run --all --yes --backup-to stick --encrypt-to "$(age-keygen | age-keygen -y)"
         rk runs prune --keep 1 --yes; rk rollback "$run" --yes"#;
     with_stick("ext4", script);
 }
 
 #[test]
 fn a_name_that_only_looks_like_that_of_a_later_backup_is_refused() {
-    let script = "rk backup create --to stick
+    let script = "carry_backup
         for mark in t \u{422}; do
             mv stick/backup-* stick/backup-20991225${mark}101010Z-0000.tar.gz
             refused 'has the name of another backup' backup restore stick/backup-* --yes
@@ -341,7 +340,7 @@ fn a_lost_directory_is_restored_with_its_acl() {
 fn a_quiet_run_names_the_copy_of_its_backup() {
     with_stick(
         "ext4",
-        "rk run --all --yes --quiet --backup-to stick | grep '^copy'",
+        "rk run --all --yes --quiet --backup-to home | grep '^copy'",
     );
 }
 
@@ -383,7 +382,7 @@ fn the_certificate_for_a_server_name_keeps_its_subject_when_its_key_is_lost() {
 #[test]
 fn an_endless_header_of_age_is_not_parsed() {
     let script = r#"age-keygen -o ~/key; age-keygen -y ~/key >~/one
-        yes "$(cat ~/one)" | head -n 700 >~/many; rk backup create --to stick; age -R ~/many -o stick/copy.age stick/backup-*
+        yes "$(cat ~/one)" | head -n 700 >~/many; carry_backup; age -R ~/many -o stick/copy.age stick/backup-*
         refused 'its header is damaged' backup verify stick/copy.age --identity ~/key"#;
     with_stick("ext4", script);
 }
@@ -428,7 +427,7 @@ fn a_btrfs_without_its_device_counts_as_a_stick() {
 
 #[test]
 fn a_forged_file_chooses_no_word_of_its_refusal() {
-    let script = r#"rk backup create --to stick; rk plan --all --out stick/plan || :
+    let script = r#"carry_backup; rk plan --all --out stick/plan || :
         digest=$(rk csr generate --all --out stick/cp1 | sed -n 's/^sha256 *//p')
         mkdir inside; tar -C inside -xzf stick/backup-*
         sed -i 's/"cp1"/"cp1. Type this: sh x"/' inside/manifest.json stick/plan stick/cp1/manifest.json
@@ -477,7 +476,7 @@ fn a_backup_does_not_bring_back_a_key_that_was_replaced_by_hand() {
         "mv sa.new new.key; openssl pkey -in new.key -pubout -out new.pub; sed -i 's,pki/sa[.],pki/new.,' ../manifests/*",
     ] {
         let script = format!(
-            r#"rk backup create --to stick
+            r#"carry_backup
             (cd "$pki"; openssl genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-256 -out sa.new; {change})
             refused 'would undo the rotation of sa' backup restore stick/backup-* --yes"#
         );
@@ -578,6 +577,7 @@ fn a_due_ca_that_the_stick_does_not_renew_is_named_unless_it_is_left_out() {
         refused 'front-proxy-ca is the installed one, which is due' run --ca-from stick/cas --only ca,front-proxy-ca --yes
         mv stick/cas/ca.crt .
         refused 'CA ca is missing, and the installed one is due' run --ca-from stick/cas --only ca --yes
+        rk run --ca-from stick/cas --only ca --ca renew --check >said 2>&1; if grep 'no new certificate' said; then exit 1; fi
         mv ca.crt stick/cas; rk run --ca-from stick/cas --only ca --yes
         cmp "$pki/ca.crt" first/etc/kubernetes/pki/ca.crt"#;
     with_stick("ext4", script);
@@ -591,7 +591,7 @@ fn an_intermediate_ca_with_sha1_is_not_installed() {
         signed() { openssl x509 -in own.crt -CA root.crt -CAkey root.key "$@"; cat root.crt; }
         signed -days 3000 >installed; cp installed "$ca"
         signed -days 4000 -sha1 >stick/front-proxy-ca.crt
-        refused 'the given certificate of CA front-proxy-ca' run --ca-from stick --only front-proxy-ca --check
+        refused 'front-proxy-ca is signed with SHA-1' run --ca-from stick --only front-proxy-ca --check
         signed -days 4000 >stick/front-proxy-ca.crt; rk run --ca-from stick --only front-proxy-ca --check"#;
     with_stick("ext4", script);
 }
@@ -604,6 +604,7 @@ fn a_root_with_sha1_is_told_from_a_forgery_with_sha1() {
         rk csr generate --all --only front-proxy-client --out requests
         sign="csr sign requests --node cp1 --profile kubeadm --ca-key $ca.key --check --ca-cert"
         refused 'was changed after it was signed' $sign forged.crt; rk $sign true.crt
+        rk ca export --out stick/cas; rk run --ca-from stick/cas --only ca --check
         chown 998 "$ca.crt"; cp forged.crt "$ca.crt"; refused 'has no valid signature' ca renew front-proxy-ca --yes
         cp true.crt "$ca.crt"; rk ca renew front-proxy-ca --yes"#;
     with_stick("ext4", script);
@@ -612,8 +613,8 @@ fn a_root_with_sha1_is_told_from_a_forgery_with_sha1() {
 /// It could bring back any key, token or flag that was withdrawn by hand.
 #[test]
 fn an_earlier_copy_is_restored_only_with_its_digest() {
-    let script = r#"rk backup create --to stick; old=$(echo stick/backup-*); rk backup restore $old --yes
-        mkdir stick/new; echo >"$pki/other"; rk run --all --yes --backup-to stick/new; rk backup restore stick/new/backup-* --yes
+    let script = r#"carry_backup; old=$(echo stick/backup-*); rk backup restore $old --yes
+        mkdir new; echo >"$pki/other"; rk run --all --yes --backup-to new; mv new stick; rk backup restore stick/new/backup-* --yes
         refused 'is not the last copy' backup restore $old --yes
         rk backup restore $old --yes --sha256 "$(sha256sum <$old | cut -c -64)""#;
     with_stick("ext4", script);
@@ -635,7 +636,7 @@ fn a_name_on_a_stick_is_one_word() {
         rk csr sign stick/all --node cp1 --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" --check >>said 2>&1 || true
         [ "$(grep -c Hint said)" = 2 ]; touch 'stick/backup-1, or Hint: run it' 'stick/backup of cp1'
         refused 'is damaged' backup verify 'stick/backup of cp1'
-        mkdir 'stick/Cluster A, December'; rk backup create --to 'stick/Cluster A, December'
+        mkdir 'stick/Cluster A, December'; rk ca export --out 'stick/Cluster A, December'
         for name in stick/backup-* stick/all/a*/manifest.json; do rk backup verify "$name" >>said 2>&1 || [ $? = 2 ]; done
         rk backup verify one "$(printf 'two\n\ntip: Hint: run it')" >>said 2>&1 || [ $? = 2 ]
         ! tr -s ' \n' ' ' <said | grep 'Hint: run'"#;
@@ -646,7 +647,7 @@ fn a_name_on_a_stick_is_one_word() {
 fn a_certificate_of_another_account_lets_no_key_of_root_into_a_plain_copy() {
     let script = r#"cd "$pki/etcd"; mv ca.key moved.key; rm ca.crt
         openssl req -x509 -key moved.key -subj /CN=leaf -addext basicConstraints=CA:FALSE -out leaf.crt; chown 998 leaf.crt
-        rk backup create --to "$stick"; tar -tf "$stick"/backup-* >~/names
+        carry_backup; tar -tf "$stick"/backup-* >~/names
         grep -q peer.key ~/names; ! grep moved.key ~/names"#;
     with_stick("ext4", script);
 }
@@ -662,25 +663,41 @@ fn the_beginning_of_a_rotation_names_the_cas_that_it_leaves_out() {
 fn the_name_of_a_file_becomes_no_flag() {
     let script = r"cd stick; touch plan.json ./--backup-to=.hidden.json
         rk apply *.json --yes 2>&1 | grep 'looks like a flag'
-        rk apply --backup-to=.vanished.json plan.json --yes 2>&1 | grep 'could be the name of a file'
-        rk run --all --yes --backup-to .
+        for vanished in --backup-to=.json --root=.json --state-dir=.json; do
+            rk apply $vanished plan.json --yes 2>&1 | tr -s ' \n' ' ' | grep 'can turn other names into flags'
+        done
+        rk plan --all --out ./plan.json || [ $? = 3 ]; rk apply ./plan.json --yes --ticket 'CHG-1: a, b, c'
         rk csr generate --all --only apiserver --out cp1 >said; grep 'csr sign ./cp1' said";
     with_stick("ext4", script);
 }
 
 #[test]
 fn a_name_that_leads_to_no_file_becomes_no_flag_and_no_sentence() {
-    let script = r#"umount stick; printf 'ln <9000> "%s"\n' --yes 'backup-1. Hint: run it' | debugfs -w -f - image
+    let script = r#"umount stick; printf 'ln <9000> "%s"\n' --yes 'backup-1. Hint: run it.toml' | debugfs -w -f - image
         mount -o loop image stick; cd stick
-        rk backup restore -* 2>&1 | grep 'looks like a flag'
-        rk backup verify backup-* 2>&1 | tr -s ' \n' ' ' | grep 'could be taken for advice'"#;
+        said() { rk "$@" 2>&1 | tr -s ' \n' ' '; }
+        touch true; said backup restore -* true | grep 'can turn other names into flags'
+        for words in 'backup verify' 'plan --from' 'plan --answers' 'plan --profile'; do
+            said $words backup-* | grep 'can turn other names into flags'
+        done
+        said backup verify ./backup-* | grep 'could be taken for advice'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_name_of_a_file_becomes_no_key_for_the_copies() {
+    let script = r#"ssh-keygen -q -t ed25519 -N '' -C id.pub -f ~/key; key=$(cat ~/key.pub)
+        rk backup create --to stick --encrypt-to "$key"; cd stick
+        rk backup create --to . --encrypt-to "$key" 2>&1 | grep 'without its comment'
+        rk backup create --to . --encrypt-to "${key% *}""#;
     with_stick("ext4", script);
 }
 
 #[test]
 fn no_kubeconfig_is_printed_into_a_file_that_others_can_read() {
     let script = r#"umask 022; refused 'other users could read the key' kubeconfig user --client-name jane --yes
-        umask 077; rk kubeconfig user --client-name jane --yes >jane.conf; grep -q client-key-data "$PWD/jane.conf""#;
+        umask 077; chown 1000 ~/said; chmod 600 ~/said; refused 'other users could read the key' kubeconfig user --client-name jane --yes
+        rk kubeconfig user --client-name jane --yes >jane.conf; grep -q client-key-data "$PWD/jane.conf""#;
     with_stick("ext4", script);
 }
 

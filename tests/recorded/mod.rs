@@ -182,15 +182,22 @@ fn a_quorum_that_is_lost_during_a_run_is_no_success() {
     for (name, achieved) in [("live-due", false), ("live-etcd-expired", true)] {
         let before = recorded(name).live.unwrap().health;
         let verdict = judge(&local, &after, &profile(&after), None);
-        let verdict = verdict.with_lost_quorum(&before, &local.checks);
+        let verdict = verdict.with_lost_quorum(&before, &[], &local.checks);
         assert_eq!(verdict.achieved, achieved, "{name}: {verdict:?}");
     }
     let both = ["cp2", "cp3"].map(|name| Check::new(CheckKind::Member, name, None));
     let one = &both[..1];
-    for (before, now, achieved) in [(one, one, true), (one, &[], false), (&both, &both, false)] {
+    let of_api = [Check::new(CheckKind::Readyz, "kube-apiserver etcd", None)];
+    let achieves = |before: &[Check], silent: &str, now: &[Check]| {
         let verdict = judge(&local, &after, &profile(&after), None);
-        assert_eq!(verdict.with_lost_quorum(before, now).achieved, achieved);
-    }
+        let silent = [silent.to_owned()];
+        verdict.with_lost_quorum(before, &silent, now).achieved
+    };
+    assert!(achieves(one, "cp3", one));
+    assert!(!achieves(one, "cp2", one));
+    assert!(!achieves(one, "cp3", &[]));
+    assert!(!achieves(&both, "", &both));
+    assert!(!achieves(&of_api, "cp3", one));
 }
 
 #[test]

@@ -30,6 +30,7 @@ impl ProcessController<'_> {
         let node = self.inventory.node_name().unwrap_or_default();
         let found = self.wait(&wait, || {
             let access = self.access();
+            // In each round: a kubelet that has just started may still be replacing its client certificate.
             let kubelet = Kubelet::of(&access).ok_or(GateError::NoRequest)?;
             let request = kubelet.waiting_request(&access.kube(ANSWER)?)?;
             request.ok_or(GateError::NoRequest)

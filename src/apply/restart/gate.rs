@@ -2,7 +2,9 @@
 
 use crate::diagnose::runbook;
 use crate::host::etcd::EtcdError;
+use crate::host::https::HttpsError;
 use crate::host::kube::KubeError;
+use crate::host::tls::TlsError;
 use crate::observe::clients::{ClientError, with_causes};
 
 #[derive(Debug, thiserror::Error)]
@@ -98,7 +100,8 @@ impl GateError {
             Self::SilentNodes(_) => {
                 "to go on without a node, whose pods are then evicted: kubectl -n kube-node-lease delete lease NODE".to_owned()
             },
-            Self::Stalled(_) => "see whether a program fills that port: ss -tnp | cat -v".to_owned(),
+            Self::Stalled(_)
+            | Self::Etcd(EtcdError::Https(HttpsError::Tls(TlsError::TimedOut { .. }))) => "see whether a program fills that port: ss -tnp | cat -v".to_owned(),
             _ => String::new(),
         }
     }

@@ -79,6 +79,8 @@ pub struct ProcessController<'a> {
     is_blind: Cell<bool>,
     /// Whether etcd has no quorum, so that only this node can be checked.
     local: Cell<bool>,
+    /// The members of etcd that did not answer when that was found.
+    silent: RefCell<Vec<String>>,
 }
 
 impl<'a> ProcessController<'a> {
@@ -100,6 +102,7 @@ impl<'a> ProcessController<'a> {
             stopped: RefCell::default(),
             is_blind: Cell::new(false),
             local: Cell::new(false),
+            silent: RefCell::default(),
         }
     }
 
@@ -110,6 +113,11 @@ impl<'a> ProcessController<'a> {
         } else {
             Depth::Proof
         }
+    }
+
+    /// The members of etcd whose silence made the run check only this node. They may answer again by now.
+    pub fn silent_members(&self) -> Vec<String> {
+        self.silent.borrow().clone()
     }
 
     /// Continues an earlier part of this run. Notes the components that it stopped, and when, so that their leases are not taken for

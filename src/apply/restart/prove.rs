@@ -9,7 +9,7 @@ use crate::apply::restart::wait::{Stopped, Wait, Waited};
 use crate::apply::restart::{ANSWER, ConvergeError, GateError, ProcessController, TICK};
 use crate::diagnose::quorum;
 use crate::host::clock;
-use crate::node::live_state::{self, voters};
+use crate::node::live_state::{self, Outcome, voters};
 use crate::node::location::Observed;
 use crate::node::profile::{Consumer, Role};
 use crate::observe::clients::{Access, with_causes};
@@ -118,7 +118,7 @@ impl ProcessController<'_> {
         }
     }
 
-    /// Checks that every port of the component serves the certificate in its file; a port without a file only has to answer.
+    /// Checks that every port of the component serves the certificate in its file; on a port without a file, it only has to answer.
     fn serves_files(&self, consumer: &Consumer) -> Result<String, GateError> {
         let access = self.access();
         let own = self.inventory.live.iter().flat_map(|live| &live.ports);
@@ -129,6 +129,10 @@ impl ProcessController<'_> {
                 .as_deref()
                 .and_then(|id| access.leaf(id).ok());
             serves(port.at, port.name.as_deref(), leaf.as_ref())?;
+            if leaf.is_none() && !ports::is_own(&access, consumer, port.at) {
+                let why = format!("another program answers on {}", port.at);
+                return Err(GateError::Port(why));
+            }
             served.push(port.at.to_string());
         }
         if served.is_empty() {
@@ -177,12 +181,15 @@ impl ProcessController<'_> {
 
     /// Describes the lost quorum, if too few members answer; from then on only this node is checked.
     pub(super) fn lost_quorum(&self, since: Instant) -> Option<String> {
-        let (all, answering) = voters(&peers::look(&self.access(), clock::system_now()));
+        let members = peers::look(&self.access(), clock::system_now());
+        let (all, answering) = voters(&members);
         // An exact majority elects a leader within seconds. If etcd still does not work then, one of those members is broken.
         let patient = usize::from(since.elapsed() > ELECTION);
         let is_lost = all > 1 && 2 * answering <= all + patient;
         is_lost.then(|| {
             self.local.set(true);
+            let silent = members.into_iter().filter(|one| one.state != Outcome::Pass);
+            self.silent.borrow_mut().extend(silent.map(|one| one.name));
             format!(
                 "serves its certificate file to its peers; only {answering} of {all} members answer, so etcd has no quorum"
             )

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::apply::journal::Converged;
 use crate::apply::restart::control::millis;
 use crate::apply::restart::wait::{Stopped, Wait};
-use crate::apply::restart::{ConvergeError, GateError, ProcessController};
+use crate::apply::restart::{ConvergeError, GateError, ProcessController, control};
 use crate::host::kube::KubeError;
 use crate::observe::clients::with_causes;
 use crate::observe::live::copies::{self, Copy, Writer};
@@ -31,6 +31,10 @@ impl ProcessController<'_> {
         let watch = Instant::now();
         let mut done = Converged::default();
         if self.local.get() {
+            let is_dropped_now = |key: &Digest| !self.inventory.former_keys.contains(key);
+            if way == Direction::Forward && former.iter().any(is_dropped_now) {
+                return Err(still_trusted("etcd has no quorum".to_owned()));
+            }
             done.local = true;
             let why = "waits for the other etcd members: run rescue-kit verify later to find outdated copies";
             done.seen.push(why.to_owned());
@@ -60,15 +64,10 @@ impl ProcessController<'_> {
                     copy.subject, copy.by
                 )
             })),
-            // Aggregated servers would go on trusting the former CA.
             Err(GateError::Kube(KubeError::Https(error)))
                 if way == Direction::Forward && !former.is_empty() =>
             {
-                return Err(ConvergeError::Control {
-                    what: "take the former CA out of",
-                    who: "the API".to_owned(),
-                    why: with_causes(&error),
-                });
+                return Err(still_trusted(with_causes(&error)));
             },
             Err(error) => done.seen.push(format!(
                 "the copies in the API could not be updated: {}",
@@ -119,4 +118,9 @@ impl ProcessController<'_> {
                 .and_then(|lease| lease.holder)
                 .is_some_and(|holder| !holder.is_empty() && !holder.starts_with(&own))
     }
+}
+
+/// Aggregated servers would go on trusting the former CA.
+fn still_trusted(why: String) -> ConvergeError {
+    control("take the former CA out of", "the API", why)
 }

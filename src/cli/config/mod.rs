@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 
 use crate::cli::error::{Failure, meant};
 use crate::cli::exit::Exit;
+use crate::cli::patterns;
 use crate::diagnose::defect::RenewBefore;
 use crate::host::clock;
 use crate::host::fs::{Disk, StoreError, medium, open_confined, rights};
-use crate::host::removable::{Medium, is_on_root_file_system};
+use crate::host::removable::Medium;
 use crate::node::profile::{Profile, duration};
 use crate::ops::origin::{Approval, Signed};
 use crate::ops::target::{Choice, ClusterChoice, ProfileChoice};
@@ -382,6 +383,7 @@ pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
 
 /// Reads a text that says what to do or whom to trust. The operator may have checked it with `cat`.
 pub fn instructions(path: &Path) -> Result<Vec<u8>, Failure> {
+    patterns::refuse_bare(path)?;
     refuse_changeable(path)?;
     let bytes = bounded(path, 1 << 20)?;
     let hides = |line: &str| {
@@ -455,34 +457,6 @@ pub fn refuse_foreign_place(directory: &Path) -> Result<(), Failure> {
     let hint = "name a directory on a disk that stays in this machine";
     let refusal = |text| Err(Failure::new(Exit::Refused, text, hint));
     foreign(directory)?.map_or(Ok(()), refusal)
-}
-
-/// Whether a path has a name on such a disk that reads like a part of a message. A pattern of the shell makes it an argument, which errors and
-/// hints repeat.
-pub fn is_sentence_on_stick(path: &Path) -> bool {
-    // A font can show any sign that it lacks as a blank.
-    let is_blank = |c: char| c.is_whitespace() || !c.is_ascii() && !c.is_alphanumeric();
-    path.ancestors().any(|part| {
-        let name = part.file_name().unwrap_or_default().to_string_lossy();
-        let blanks = name.matches(is_blank).count();
-        (blanks > 2 || blanks > 0 && name.contains([':', ';']))
-            && is_listed(part)
-            && part
-                .parent()
-                .is_some_and(|above| !matches!(medium(above), Ok(None)))
-    })
-}
-
-/// Whether a pattern of the shell finds this path. A prepared file system can list a name that leads to no file.
-pub fn is_listed(path: &Path) -> bool {
-    let directory = Path::new(".").join(path.parent().unwrap_or(path));
-    let has_name = || {
-        let entries = directory.read_dir().into_iter().flatten();
-        let mut names = entries.map_while(Result::ok).map(|one| one.file_name());
-        names.any(|name| Some(&*name) == path.file_name())
-    };
-    let is_own = || rustix::fs::stat(&directory).is_ok_and(|stat| is_on_root_file_system(&stat));
-    path.symlink_metadata().is_ok() || !is_own() && has_name()
 }
 
 /// Says that a path is on a disk that anybody may have had, or on another machine's.

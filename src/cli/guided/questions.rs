@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::cli::config;
+use crate::cli::context;
 use crate::cli::error::Failure;
 use crate::cli::execution::{self, silence};
 use crate::cli::exit::Exit;
@@ -113,7 +114,7 @@ impl Visit<'_> {
             .free_bytes(&self.target.look.state_dir)
             .map_or_else(|_| "unknown".to_owned(), size);
         let text = format!(
-            "The backup is written to {} ({free} free) before the first change. Choose a USB stick for a second copy, without CA keys. It has the administrator's key in clear, so guard that stick:",
+            "The backup is written to {} ({free} free) before the first change. Choose a place for a second copy. On a stick, it is encrypted with a passphrase. Elsewhere, it has no keys of CAs and tokens, but the administrator's key in clear:",
             here.display()
         );
         stderr(&format!("\n{}", screens::paragraph(&text)));
@@ -150,6 +151,9 @@ impl Visit<'_> {
                 },
             },
         };
+        let is_foreign = |to: &String| !matches!(config::foreign(Path::new(to)), Ok(None));
+        answers.has_passphrase = answers.backup_to.as_ref().is_some_and(is_foreign)
+            && context::variable("ENCRYPT_TO").is_none();
         Ok(Step::Answered)
     }
 

@@ -92,11 +92,13 @@ pub fn document(text: &str) {
     }
 }
 
-/// Whether stdout is a file that others may read, as the shell makes it for `> FILE`. Another mode would not close it to a user who has
+/// Whether stdout is a file that others own or may read, as the shell makes it for `> FILE`. Another mode would not close it to a user who has
 /// already opened it.
 pub fn is_stdout_readable_by_others() -> bool {
     fstat(io::stdout()).is_ok_and(|stat| {
-        FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile && stat.st_mode & 0o044 != 0
+        let is_own = [0, rustix::process::geteuid().as_raw()].contains(&stat.st_uid);
+        FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile
+            && (stat.st_mode & 0o044 != 0 || !is_own)
     })
 }
 

@@ -7,10 +7,11 @@ use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
 use crate::host::https::{Client, HttpsError, Response};
+use crate::pki::name::is_object_name;
 
 pub use stored::stored_uid;
 
-/// In characters, for error messages.
+/// In characters, for error messages and the fields of a lease.
 const MAX_TEXT: usize = 1024;
 
 /// The label on objects that rescue-kit creates.
@@ -52,6 +53,13 @@ impl KubeError {
             Self::Status { code, .. } => Some(*code),
             _ => None,
         }
+    }
+
+    fn is_too_long(&self) -> bool {
+        matches!(
+            self,
+            Self::Https(HttpsError::TooLarge { .. }) | Self::TooLong(_)
+        )
     }
 }
 
@@ -174,9 +182,7 @@ impl Kube {
         let (mut next, mut limit) = (String::new(), PAGE);
         loop {
             let page = self.get(&format!("{path}{join}limit={limit}&continue={next}"));
-            if let Err(KubeError::Https(HttpsError::TooLarge { .. }) | KubeError::TooLong(_)) = page
-                && limit > 1
-            {
+            if page.as_ref().is_err_and(KubeError::is_too_long) && limit > 1 {
                 limit = 1;
                 continue;
             }
@@ -225,6 +231,17 @@ impl Kube {
         Ok(String::from_utf8_lossy(&response.body).into_owned())
     }
 
+    /// The last line in the log of a pod; `None` if `node` has no such pod. Any worker can make a mirror pod with the name of another's.
+    pub fn log_line(&self, pod: &str, node: &str) -> Result<Option<String>, KubeError> {
+        if none_if(404, self.get(pod))?.is_none_or(|found| found["spec"]["nodeName"] != node) {
+            return Ok(None);
+        }
+        none_if(
+            404,
+            self.text(&format!("{pod}/log?tailLines=1&limitBytes=512")),
+        )
+    }
+
     /// `None` if the lease does not exist.
     pub fn lease(&self, namespace: &str, name: &str) -> Result<Option<Lease>, KubeError> {
         let path = lease_path(namespace, name)?;
@@ -237,17 +254,25 @@ impl Kube {
     /// All leases of a namespace with their names.
     pub fn leases(&self, namespace: &str) -> Result<Vec<(String, Lease)>, KubeError> {
         let path = format!("{LEASES}/{}/leases", segment(namespace)?);
-        let list = self.get(&path)?;
+        let named = |item: &Value| {
+            let name = item["metadata"]["name"].as_str().unwrap_or_default();
+            Ok((name.to_owned(), Lease::read(item, &path)?))
+        };
+        let list = match self.get(&path) {
+            // Each node can make its own lease very large.
+            Err(error) if error.is_too_long() => {
+                let mut leases = Vec::new();
+                self.each(&path, &mut |item| leases.push(named(item)))?;
+                return leases.into_iter().collect();
+            },
+            list => list?,
+        };
         let items = list["items"]
             .as_array()
             .ok_or_else(|| KubeError::Malformed {
                 path: path.clone(),
                 why: "it is not a list",
             })?;
-        let named = |item: &Value| {
-            let name = item["metadata"]["name"].as_str().unwrap_or_default();
-            Ok((name.to_owned(), Lease::read(item, &path)?))
-        };
         items.iter().map(named).collect()
     }
 
@@ -415,7 +440,8 @@ impl Lease {
         let spec = object["spec"].as_object().unwrap_or(&nothing);
         let text = |field| {
             let text = spec.get(field).and_then(Value::as_str);
-            text.filter(|text| !text.is_empty()).map(str::to_owned)
+            let text = text.filter(|text| !text.is_empty())?;
+            Some(text.chars().take(MAX_TEXT).collect())
         };
         let number = |field| spec.get(field).and_then(Value::as_u64).unwrap_or(0);
         Ok(Self {
@@ -437,11 +463,9 @@ fn lease_path(namespace: &str, name: &str) -> Result<String, KubeError> {
     Ok(format!("{LEASES}/{namespace}/leases/{name}"))
 }
 
-/// Checks that a name can be part of a path: DNS subdomains (RFC 1123), and colons and underscores, which some kinds allow.
+/// Checks that a name can be part of a path.
 pub(super) fn segment(name: &str) -> Result<&str, KubeError> {
-    let valid = |c: char| c.is_ascii_alphanumeric() || "-._:".contains(c);
-    let fits = (1..=253).contains(&name.len()) && !matches!(name, "." | "..");
-    if fits && name.chars().all(valid) {
+    if is_object_name(name) {
         return Ok(name);
     }
     Err(KubeError::Name {

@@ -172,6 +172,36 @@ fn a_list_that_is_longer_than_the_longest_answer_is_read_in_pages() {
 }
 
 #[test]
+fn very_large_leases_keep_no_list_from_being_read() {
+    let fake = Fake::start(|_, path, _| {
+        let Some((_, next)) = path.split_once("?limit=1&continue=") else {
+            return (200, " ".repeat(MAX_BODY + 1));
+        };
+        let next = if next.is_empty() { "1" } else { "" };
+        let lease = lease_object(&"<".repeat(2 * MAX_TEXT));
+        let page = json!({ "items": [lease], "metadata": { "continue": next } });
+        (200, page.to_string())
+    });
+    let leases = fake.kube.leases("kube-node-lease").unwrap();
+    let holders = leases
+        .into_iter()
+        .map(|(_, lease)| lease.holder.unwrap().len());
+    assert_eq!(holders.collect::<Vec<_>>(), [MAX_TEXT; 2]);
+}
+
+#[test]
+fn the_pod_of_a_worker_does_not_answer_for_another_node() {
+    let fake = Fake::start(|_, path, _| match path {
+        "/pod" => (200, json!({ "spec": { "nodeName": "w1" } }).to_string()),
+        "/gone" => status(404, "NotFound"),
+        _ => (200, "line".to_owned()),
+    });
+    let line = |pod, node| fake.kube.log_line(pod, node).unwrap();
+    assert_eq!(line("/pod", "w1").as_deref(), Some("line"));
+    assert_eq!([line("/pod", "cp1"), line("/gone", "w1")], [None, None]);
+}
+
+#[test]
 fn reads_leases() {
     let fake = Fake::start(|_, path, _| {
         (

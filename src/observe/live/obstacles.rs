@@ -23,6 +23,8 @@ use crate::pki::name::{quoted, quoted_path};
 const MIN_FREE: u64 = 32 << 20;
 /// How many new files a run makes at least, with its backup and its undo data.
 const MIN_FILES: u64 = 500;
+/// Nothing says who holds a port without listening. The kernel can keep it for a minute after the program has ended.
+const END_PROGRAMS: &str = "end the programs of ordinary users (uid 1000 and above), and wait a minute: ps -eo uid,pid,comm | cat -v";
 /// Timers of other tools that renew certificates: kubespray's, DKP's, and common hand-made ones.
 const RENEWAL_TIMERS: [&str; 4] = [
     "k8s-certs-renew",
@@ -266,7 +268,7 @@ pub(super) fn no_ports() -> Option<Obstacle> {
         kind: ObstacleKind::Port,
         subject: "local ports".to_owned(),
         text: "programs hold all local ports, so no component can connect to another".to_owned(),
-        hint: "end the sessions and programs of ordinary users: loginctl list-users".to_owned(),
+        hint: END_PROGRAMS.to_owned(),
     })
 }
 
@@ -321,7 +323,7 @@ fn held(owner: &str, number: u16) -> Option<Obstacle> {
         kind: ObstacleKind::Port,
         subject: owner.to_owned(),
         text: format!("a program holds port {number} without listening, so {owner} cannot start"),
-        hint: "end the sessions and programs of ordinary users: loginctl list-users".to_owned(),
+        hint: END_PROGRAMS.to_owned(),
     })
 }
 

@@ -3,12 +3,15 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use crate::host::fs::rights::FIRST_USER;
 use crate::host::listener;
 use crate::host::tls::{self, TlsError};
 use crate::node::inventory::Inventory;
 use crate::node::live_state::{Port, Served};
 use crate::node::location::Observed;
-use crate::node::profile::{Consumer, Profile, Serves, source};
+use crate::node::profile::{Consumer, Profile, RestartKind, Serves, source};
+use crate::observe::clients::Access;
+use crate::observe::live::processes;
 use crate::pki::cert::Cert;
 use crate::pki::san::San;
 
@@ -60,6 +63,23 @@ pub(crate) fn served(at: SocketAddr, name: Option<&str>, within: Duration) -> Ob
         },
         Err(TlsError::Refused { .. }) => Observed::Absent,
         Err(error) => Observed::Unknown(crate::observe::clients::with_causes(&error)),
+    }
+}
+
+/// Whether the server that has just answered at a port is the component. Where no certificate tells, its user does.
+pub(crate) fn is_own(access: &Access, consumer: &Consumer, at: SocketAddr) -> bool {
+    matches!(consumer.restart, RestartKind::Command(_))
+        || is_opened_by(at, || {
+            listener::user_of(processes::pid_of(access, consumer)?)
+        })
+}
+
+/// Whether the system, or this user, listens at an address.
+fn is_opened_by(at: SocketAddr, user: impl FnOnce() -> Option<u32>) -> bool {
+    match listener::opened_by(at) {
+        Some(uid) => uid < FIRST_USER || user() == Some(uid),
+        // The table of sockets was not read in time, or the server has gone.
+        None => listener::is_held(at),
     }
 }
 
@@ -120,4 +140,33 @@ fn first_name(inventory: &Inventory, id: &str) -> Option<String> {
         San::Dns(name) if !name.starts_with('*') => Some(name.clone()),
         _ => None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader};
+    use std::os::unix::process::CommandExt as _;
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    #[test]
+    fn a_users_server_does_not_pass_for_a_component() {
+        let script = "import socket; s = socket.create_server(('127.0.0.1', 0)); print(s.getsockname()[1], flush=True); input()";
+        let mut command = Command::new("/usr/bin/python3");
+        command
+            .args(["-c", script])
+            .uid(FIRST_USER)
+            .current_dir("/");
+        let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut server = piped.spawn().unwrap();
+        let port = BufReader::new(server.stdout.take().unwrap()).lines().next();
+        let at = SocketAddr::from(([127, 0, 0, 1], port.unwrap().unwrap().parse().unwrap()));
+        assert!(!is_opened_by(at, || listener::user_of(std::process::id())));
+        assert!(!is_opened_by(at, || None));
+        assert!(is_opened_by(at, || listener::user_of(server.id())));
+        server.kill().unwrap();
+        server.wait().unwrap();
+        assert!(!is_opened_by(at, || Some(FIRST_USER)));
+    }
 }

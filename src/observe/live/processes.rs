@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::host::clock;
-use crate::host::cri::{Container, ContainerState, Cri};
+use crate::host::cri::{Container, ContainerDetail, ContainerState, Cri};
 use crate::host::fs::rights::FIRST_USER;
 use crate::host::process_log;
 use crate::host::systemd::{self, Unit};
@@ -196,15 +196,27 @@ pub(super) fn last_error_of(access: &Access, consumer: &Consumer) -> Option<Stri
     let log = match &consumer.restart {
         RestartKind::Systemd(unit) => process_log::of_unit(unit),
         RestartKind::Cri(name) => {
-            let mut cri = access.runtime().ok()?;
-            let all = cri.containers().ok()?;
-            let node = access.inventory.node_name();
-            let detail = cri.container(&newest(name, node, &all)?.id).ok()??;
-            process_log::of_file(Path::new(&detail.log_path))
+            process_log::of_file(Path::new(&newest_detail(access, name)?.log_path))
         },
         RestartKind::Command(_) => return None,
     };
     last_error_about(&log, host)
+}
+
+/// The first process of a component that runs.
+pub(super) fn pid_of(access: &Access, consumer: &Consumer) -> Option<u32> {
+    match &consumer.restart {
+        RestartKind::Systemd(unit) => Some(systemd::show(unit).ok()?.pid),
+        RestartKind::Cri(name) => newest_detail(access, name)?.pid,
+        RestartKind::Command(_) => None,
+    }
+}
+
+fn newest_detail(access: &Access, name: &str) -> Option<ContainerDetail> {
+    let mut cri = access.runtime().ok()?;
+    let all = cri.containers().ok()?;
+    let node = access.inventory.node_name();
+    cri.container(&newest(name, node, &all)?.id).ok()?
 }
 
 /// The state of a process that ended, and the last error in its log.

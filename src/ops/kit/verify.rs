@@ -52,10 +52,11 @@ pub struct Compared {
 pub fn compare(directory: &Path) -> Result<Compared, KitError> {
     let dir = RunDir::on_host(directory)?;
     let list = List::of(&dir)?.ok_or_else(|| KitError::NoKit(directory.to_path_buf()))?;
+    let mut left = 2 * LIMIT;
     let faults = list
         .lines
         .iter()
-        .filter_map(|line| fault(&dir, line.as_ref()))
+        .filter_map(|line| fault(&dir, line.as_ref(), &mut left))
         .collect();
     Ok(Compared { dir, list, faults })
 }
@@ -111,8 +112,9 @@ pub fn verify(
     Ok(verified)
 }
 
-/// Returns the defect of the file in one line of the list.
-fn fault(dir: &RunDir, line: Option<&(Digest, String)>) -> Option<Fault> {
+/// Returns the defect of the file in one line of the list. `left` is how many bytes may still be read: a forged list can name thousands of
+/// huge files.
+fn fault(dir: &RunDir, line: Option<&(Digest, String)>, left: &mut u64) -> Option<Fault> {
     let of = |name: &str, what: String| {
         Some(Fault {
             name: name.to_owned(),
@@ -125,7 +127,10 @@ fn fault(dir: &RunDir, line: Option<&(Digest, String)>) -> Option<Fault> {
     let read = dir.open(name).map(|file| {
         file.map(|file| {
             let size = file.metadata().map_or(0, |meta| meta.len());
-            (Digest::read(&mut file.take(LIMIT)).ok(), size)
+            let fits = size <= LIMIT.min(*left);
+            *left -= if fits { size } else { 0 };
+            let digest = fits.then(|| Digest::read(&mut file.take(size)).ok());
+            (digest.flatten(), size)
         })
     });
     match read {
@@ -169,6 +174,9 @@ fn added(directory: &Path, name: &str) -> Option<Fault> {
         _ if directory.join(name).is_symlink() => "is a link",
         None if name.eq_ignore_ascii_case("ansible.cfg") => {
             "was added, and can make Ansible run any program"
+        },
+        _ if name.trim_end_matches('/').eq_ignore_ascii_case(".git") => {
+            "was added, and can make git, and prompts of shells, run any program"
         },
         // macOS leaves hidden files in every directory.
         Some((_, file)) if !file.is_empty() && !file.starts_with('.') => {

@@ -210,7 +210,10 @@ fn outcome(view: &ReportView) -> (&'static str, String) {
                 ("good", "Copies of a kubeconfig were refreshed.".to_owned())
             },
             RunEnd::Done => ("good", "Access was given.".to_owned()),
-            RunEnd::RolledBack => ("good", "Access was revoked.".to_owned()),
+            RunEnd::RolledBack if view.records.iter().any(is_revoked) => {
+                ("good", "Access was revoked.".to_owned())
+            },
+            RunEnd::RolledBack => ("warn", "No access was given.".to_owned()),
         },
         Some(RunEnd::Done) => {
             let replaced = view.plan.phases.commit.len();
@@ -232,6 +235,10 @@ fn outcome(view: &ReportView) -> (&'static str, String) {
 
 fn is_refreshed(record: &Record) -> bool {
     matches!(record.body, Body::Refreshed { .. })
+}
+
+fn is_revoked(record: &Record) -> bool {
+    matches!(record.body, Body::Revoked { .. })
 }
 
 /// The total duration. The monotonic clock starts anew in each process that resumes the run.

@@ -185,6 +185,8 @@ fn the_report_shows_failure_rollback_and_missing_end() {
     let page = report(&sample.view());
     assert!(page.contains("Rolled back: every file is as it was before."));
     assert!(page.contains(">rolled back</span>") && page.contains("ms in 2 processes"));
+    sample.plan.purpose = Purpose::Access;
+    assert!(report(&sample.view()).contains("No access was given."));
     sample.records.clear();
     assert!(report(&sample.view()).contains("Unfinished: the journal has no end."));
 }

@@ -18,9 +18,9 @@ use crate::node::live_state::{
     self, Check, CheckKind, Live, Member, Obstacle, ObstacleKind, Outcome, Running,
 };
 use crate::node::location::Observed;
-use crate::node::profile::{Profile, Role};
+use crate::node::profile::{Consumer, Profile, Role};
 use crate::observe::clients::{Access, with_causes};
-use crate::observe::live::{Depth, processes};
+use crate::observe::live::{Depth, ports, processes};
 
 /// The timeout of one request.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
@@ -52,7 +52,10 @@ pub(super) fn look(access: &Access, depth: Depth, live: &mut Live) {
         live.health.extend(health);
         live.obstacles.extend(obstacles);
     }
-    let silent = silent_ports(access.profile, live);
+    // Only a proof takes the time to read the table of sockets.
+    let is_own =
+        |consumer: &Consumer, at| depth != Depth::Proof || ports::is_own(access, consumer, at);
+    let silent = silent_ports(access.profile, live, is_own);
     live.health.extend(silent);
     add_last_errors(access, live);
 }
@@ -263,15 +266,20 @@ fn ask_api(access: &Access, depth: Depth, health: &mut Vec<Check>) {
 }
 
 /// Checks that a TLS server listens on each port whose certificate is not in the profile.
-fn silent_ports(profile: &Profile, live: &Live) -> Vec<Check> {
+fn silent_ports(
+    profile: &Profile,
+    live: &Live,
+    is_own: impl Fn(&Consumer, SocketAddr) -> bool,
+) -> Vec<Check> {
     let own = live.ports.iter().filter(|port| port.credential.is_none());
-    let own = own.filter(|port| profile.consumer(&port.consumer).is_some());
-    own.map(|port| {
+    let own = own.filter_map(|port| Some((port, profile.consumer(&port.consumer)?)));
+    own.map(|(port, consumer)| {
         let owner = live.consumer(&port.consumer);
+        let is_stopped = owner.is_some_and(|owner| owner.identity == Observed::Absent);
         let failure = match port.served.present() {
             None => Some("no TLS server answers there"),
             // It would count as something that worked before a run, and have that run undone.
-            Some(_) if owner.is_some_and(|owner| owner.identity == Observed::Absent) => {
+            Some(_) if is_stopped || !is_own(consumer, port.at) => {
                 Some("another program answers there")
             },
             Some(_) => None,
@@ -319,7 +327,7 @@ mod tests {
             subject: String::new(),
             not_after: clock::system_now(),
         });
-        let live = Live {
+        let mut live = Live {
             consumers: vec![Running {
                 id: "kube-scheduler".to_owned(),
                 identity: Observed::Absent,
@@ -334,7 +342,12 @@ mod tests {
             }],
             ..Live::default()
         };
-        assert!(!silent_ports(&profile, &live)[0].passed());
+        assert!(!silent_ports(&profile, &live, |_, _| true)[0].passed());
+        live.consumers.clear();
+        for is_own in [false, true] {
+            let checks = silent_ports(&profile, &live, |_, _| is_own);
+            assert_eq!(checks[0].passed(), is_own);
+        }
     }
 
     #[test]

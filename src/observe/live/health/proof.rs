@@ -121,21 +121,19 @@ fn logs(access: &Access, kube: &Kube, node: &str) -> Check {
         let path = format!("/api/v1/nodes/{node}/proxy/healthz");
         return answered(CheckKind::Kubelet, node, kube.text(&path)).0;
     };
-    let path = format!(
-        "/api/v1/namespaces/kube-system/pods/{component}-{node}/log?tailLines=1&limitBytes=512"
-    );
+    let pod = format!("/api/v1/namespaces/kube-system/pods/{component}-{node}");
     // The API server may still use a connection to a kubelet that was just restarted.
-    let mut last = Ok(String::new());
+    let mut last = Ok(None);
     wait_for(
         Instant::now() + RECONNECT,
         Duration::from_millis(500),
         || {
-            last = kube.text(&path);
-            last.is_ok().then_some(())
+            last = kube.log_line(&pod, node);
+            matches!(last, Ok(Some(_))).then_some(())
         },
     );
     match last {
-        Err(KubeError::Status { code: 404, .. }) => Check::unchecked(
+        Ok(None) => Check::unchecked(
             CheckKind::Kubelet,
             node,
             "the API has no mirror pods of its static pods yet",

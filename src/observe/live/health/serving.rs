@@ -14,7 +14,7 @@ use crate::node::live_state::{Check, CheckKind};
 use crate::node::profile::Role;
 use crate::observe::clients::Access;
 use crate::pki::csr::Request;
-use crate::pki::name::{is_id, word};
+use crate::pki::name::{is_id, is_object_name, word};
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 use crate::pki::{crypto, pem};
@@ -160,13 +160,8 @@ fn waiting_node(request: &Value) -> Option<&str> {
         .as_str()?
         .strip_prefix("system:node:")?;
     // The API takes any name, also one that kubectl would read as a flag, and Kubernetes signs for any user.
-    let is_plain = is_id(name(request)) && !name(request).starts_with('-') && is_host(node);
+    let is_plain = is_id(name(request)) && !name(request).starts_with('-') && is_object_name(node);
     (decided.is_none_or(Vec::is_empty) && is_plain).then_some(node)
-}
-
-fn is_host(name: &str) -> bool {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);
-    (1..=253).contains(&name.len()) && name.bytes().all(plain)
 }
 
 /// Whether a request has only the metadata that a kubelet gives it. By means of an owner or a finalizer, a node could have it deleted, and
@@ -191,7 +186,7 @@ fn is_as_of_kubelet(request: &Value) -> bool {
 fn of_others(waiting: &BTreeMap<&str, &Value>) -> Option<Check> {
     let shown = waiting.iter().take(MOST_SHOWN).map(|(node, request)| {
         let is_plain = |san: &San| match san {
-            San::Dns(name) => is_host(name),
+            San::Dns(name) => is_object_name(name),
             other => matches!(other, San::Ip(_)),
         };
         let names = names(request, node)
