@@ -416,6 +416,7 @@ fn can_stop(act: &ProcessAction) -> bool {
         | ProcessAction::Publish { .. }
         | ProcessAction::PutBack
         | ProcessAction::Approve
+        | ProcessAction::ApproveRequest(_)
         | ProcessAction::Settle
         | ProcessAction::Start => false,
     }
@@ -587,7 +588,10 @@ pub fn has_restarted(plan: &Plan, log: &[Record]) -> bool {
     let mut acts = plan.phases.converge.iter().filter(|step| {
         !matches!(
             step.act,
-            ProcessAction::Approve | ProcessAction::Publish { .. } | ProcessAction::Settle
+            ProcessAction::Approve
+                | ProcessAction::ApproveRequest(_)
+                | ProcessAction::Publish { .. }
+                | ProcessAction::Settle
         )
     });
     acts.any(|step| is_begun(log, step.id))

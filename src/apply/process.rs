@@ -55,7 +55,7 @@ pub(super) fn converge(
     let what = match (&step.act, way) {
         (_, Direction::Back) | (ProcessAction::Restart, _) => "restart",
         (ProcessAction::Prove(_), _) => "prove",
-        (ProcessAction::Approve, _) => "approve",
+        (ProcessAction::Approve | ProcessAction::ApproveRequest(_), _) => "approve",
         (ProcessAction::Publish { .. }, _) => "publish",
         (ProcessAction::Settle | ProcessAction::Nodes(_), _) => "watch",
         (ProcessAction::SetAside, _) => "hold",

@@ -375,6 +375,9 @@ pub struct Restarts {
     /// Approve the kubelet's request for a serving certificate, if the kubelet made it and it names only this node
     #[arg(long, env = "RESCUE_KIT_APPROVE_SERVING", value_parser = FalseyValueParser::new())]
     pub approve_serving: bool,
+    /// Approve the request of another node's kubelet that `inspect` shows with this uid
+    #[arg(long, value_name = "UID", value_delimiter = ',', value_parser = uid)]
+    pub approve_request: Vec<String>,
     /// Restart this node's etcd member although another member does not answer
     #[arg(long, env = "RESCUE_KIT_DESPITE_PEERS", value_parser = FalseyValueParser::new())]
     pub despite_peers: bool,
@@ -1053,4 +1056,14 @@ pub enum Shell {
     Fish,
     /// zsh.
     Zsh,
+}
+
+fn uid(text: &str) -> Result<String, &'static str> {
+    let is_uid = text.len() == 36
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    is_uid
+        .then(|| text.to_owned())
+        .ok_or("it is no uid of Kubernetes")
 }

@@ -5,6 +5,7 @@
 use std::error::Error;
 use std::path::Path;
 
+use crate::apply::ApplyError;
 use crate::apply::run_dir::RunError;
 use crate::cli::exit::Exit;
 use crate::diagnose::finding::Finding;
@@ -318,6 +319,13 @@ impl EndsProgram for RescueError {
             Self::Bug(_) => Ending::unchanged(Exit::Bug, "this is a bug; nothing was changed"),
             Self::Crypto(_) => {
                 Ending::refused("nothing was changed; check that /dev/urandom exists")
+            },
+            Self::Failed {
+                source: ApplyError::Converge(error),
+                ..
+            } if !error.hint().is_empty() => {
+                let hint = format!("everything is as it was; {}; then run again", error.hint());
+                Ending::unchanged(Exit::RolledBack, hint)
             },
             Self::Failed { .. } | Self::Unproved { .. } => Ending::unchanged(
                 Exit::RolledBack,

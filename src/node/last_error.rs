@@ -70,7 +70,8 @@ fn error_in(line: &str) -> Option<(bool, String)> {
             return Some((true, text.to_owned()));
         }
     }
-    of_klog(line)
+    // This quotes the certificate of any client.
+    of_klog(line).filter(|_| !line.contains("] \"Unable to authenticate the request\""))
 }
 
 /// etcd writes its last words as a warning with an error (`server error`).
@@ -157,6 +158,12 @@ mod tests {
     #[test]
     fn what_a_client_sent_to_etcd_is_not_its_last_error() {
         let log = r#"{"level":"warn","msg":"rejected connection on client endpoint","error":"tls: client requested ([chosen])"}"#;
+        assert_eq!(last_error(log), None);
+    }
+
+    #[test]
+    fn what_a_client_sent_to_a_controller_is_not_its_last_error() {
+        let log = r#"E1217 11:41:33.1 1 authentication.go:75] "Unable to authenticate the request" err="x509: chosen""#;
         assert_eq!(last_error(log), None);
     }
 

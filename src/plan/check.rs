@@ -65,6 +65,7 @@ fn complete_restarts(plan: &Plan, inventory: &Inventory, broken: &mut Vec<String
         let of_node = matches!(
             step.act,
             ProcessAction::Approve
+                | ProcessAction::ApproveRequest(_)
                 | ProcessAction::Nodes(_)
                 | ProcessAction::Publish { .. }
                 | ProcessAction::Settle

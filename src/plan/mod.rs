@@ -144,6 +144,9 @@ pub struct Policy {
     pub hold_controllers: bool,
     /// Approves the kubelet's request for a serving certificate.
     pub approve_serving: bool,
+    /// The uids of other kubelets' requests for serving certificates to approve.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub approve_requests: Vec<String>,
     /// Restarts components even if another etcd member does not answer.
     pub despite_peers: bool,
 }
@@ -219,6 +222,7 @@ impl Plan {
                 "update the copies of CA certificates in the API".to_owned()
             },
             (ProcessAction::Approve, _) => "approve the kubelet's serving certificate".to_owned(),
+            (ProcessAction::ApproveRequest(uid), _) => format!("approve the request {uid}"),
             (ProcessAction::Settle, _) => "wait until the control plane is stable".to_owned(),
             (_, Direction::Back) => format!("make {} use the old files again", step.who),
             (ProcessAction::Prove(_), _) => format!("check that {} uses the new files", step.who),

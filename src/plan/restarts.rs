@@ -119,6 +119,7 @@ pub(super) fn plan(
         if policy.approve_serving && health.any(|check| check.kind == CheckKind::Approval) {
             draft.push("kubelet", ProcessAction::Approve, APPROVE);
         }
+        draft.approve_requests(policy);
         if has_outdated_copies(live) {
             draft.publish(keys, inventory);
         }
@@ -164,6 +165,7 @@ pub(super) fn plan(
     if policy.approve_serving && profile.with_role(Role::ApiServer).is_some() {
         draft.push("kubelet", ProcessAction::Approve, APPROVE);
     }
+    draft.approve_requests(policy);
     let renewed = inventory
         .authorities
         .iter()
@@ -492,6 +494,13 @@ impl Draft<'_> {
             .collect();
         let why = "API objects contain copies of the CAs";
         self.push("node", ProcessAction::Publish { former, coming }, why);
+    }
+
+    fn approve_requests(&mut self, policy: &Policy) {
+        for uid in &policy.approve_requests {
+            let why = "was asked for (--approve-request), if it has no name of the API server";
+            self.push("node", ProcessAction::ApproveRequest(uid.clone()), why);
+        }
     }
 
     fn push(&mut self, who: &str, act: ProcessAction, why: &str) {

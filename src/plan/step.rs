@@ -310,6 +310,8 @@ pub enum ProcessAction {
     },
     /// Approves the kubelet's request for a serving certificate.
     Approve,
+    /// Approves the request for a serving certificate that has this uid.
+    ApproveRequest(String),
     /// Waits until the control plane is stable.
     Settle,
     /// Waits until all kubelets report, at most as long as the proof allows.
@@ -322,7 +324,7 @@ impl ProcessAction {
         match self {
             Self::PutBack | Self::SetAside | Self::Start | Self::Stop => 1,
             Self::Restart => 3,
-            Self::Approve | Self::Prove(_) => 5,
+            Self::Approve | Self::ApproveRequest(_) | Self::Prove(_) => 5,
             Self::Settle => 20,
             Self::Publish { .. } => 60,
             Self::Nodes(proof) => proof.within,

@@ -42,7 +42,9 @@ impl Verification {
     pub fn local(mut self) -> Self {
         self.scope = Scope::Local;
         for check in &mut self.checks {
-            if let (false, Outcome::Fail(why)) = (check.kind.is_of_files(), &check.outcome) {
+            let runs_alone = ["etcd", "kubelet"].contains(&check.subject.as_str());
+            let is_own = check.kind.is_of_files() || check.kind == CheckKind::Runs && runs_alone;
+            if let (false, Outcome::Fail(why)) = (is_own, &check.outcome) {
                 check.outcome = Outcome::Unchecked(format!("waits for a quorum of etcd: {why}"));
             }
         }

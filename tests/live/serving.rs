@@ -54,3 +54,46 @@ fn a_serving_certificate_is_approved_only_if_asked() {
     });
     lab.kit("cp1", &["verify"]).ok();
 }
+
+/// Makes the request `csr-w9` with the kubelet's credential of a node `w9`, for the name `$name`.
+const ASK: &str = r#"set -e; export KUBECONFIG=/etc/kubernetes/admin.conf
+    kubectl delete csr csr-w9 --ignore-not-found >&2
+    text=$(openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout /dev/null -subj /O=system:nodes/CN=system:node:w9 \
+        -addext subjectAltName=DNS:$name | base64 -w0)
+    echo '{"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": "csr-w9"},
+        "spec": {"signerName": "kubernetes.io/kubelet-serving", "usages": ["digital signature", "server auth"], "request": "'$text'"}}' |
+        kubectl --as system:node:w9 --as-group system:nodes create --validate=false -f - >&2"#;
+
+#[test]
+fn the_request_of_another_node_is_approved_only_as_it_was_shown() {
+    let lab = ControlPlane::one();
+    lab.shell(
+        "cp1",
+        "echo 'serverTLSBootstrap: true' >>/var/lib/kubelet/config.yaml",
+    );
+    let field = |path: &str| {
+        let wanted = format!("jsonpath={{{path}}}");
+        lab.kubectl("cp1", &["get", "csr", "csr-w9", "-o", &wanted])
+            .stdout
+    };
+    let ask = |name: &str| {
+        lab.shell("cp1", &format!("name={name}; {ASK}"));
+        field(".metadata.uid")
+    };
+    let approve = |uid: &str| {
+        lab.kit("cp1", &["run", "--yes", "--approve-request", uid])
+            .ok()
+    };
+    let shown = ask("w9");
+    let (_, said) = lab.json("cp1", &["verify"]);
+    assert!(
+        said.to_string().contains(&format!("w9 for w9: {shown}")),
+        "{said:#}"
+    );
+    let exchanged = ask("kubernetes");
+    approve(&shown).says("no such request");
+    approve(&exchanged).says("is a name of the API server");
+    assert_eq!(field(".status.conditions"), "");
+    approve(&ask("w9")).says("was approved");
+    lab.wait("certificate", || !field(".status.certificate").is_empty());
+}

@@ -201,6 +201,26 @@ fn a_quorum_that_is_lost_during_a_run_is_no_success() {
 }
 
 #[test]
+fn a_node_that_waits_for_a_quorum_needs_its_etcd_and_kubelet() {
+    for (id, achieved) in [
+        ("etcd", false),
+        ("kubelet", false),
+        ("kube-apiserver", true),
+    ] {
+        let mut after = recorded("live-due");
+        let mut all = after.live.as_mut().unwrap().consumers.iter_mut();
+        all.find(|one| one.id == id).unwrap().identity = Observed::Absent;
+        let verdict = judge(
+            &verify::verify(&after).local(),
+            &after,
+            &profile(&after),
+            None,
+        );
+        assert_eq!(verdict.achieved, achieved, "{id}");
+    }
+}
+
+#[test]
 fn a_node_that_waits_for_a_quorum_is_not_ready_while_a_user_has_a_port() {
     let mut after = recorded("live-due");
     after.live.as_mut().unwrap().obstacles.push(Obstacle {

@@ -1,4 +1,4 @@
-//! Approves the kubelet's request for a serving certificate, if the operator asked for it.
+//! Approves the requests of kubelets for serving certificates, if the operator asked for it.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -10,7 +10,9 @@ use crate::apply::restart::control::millis;
 use crate::apply::restart::wait::{Wait, Waited};
 use crate::apply::restart::{ANSWER, GateError, ProcessController};
 use crate::node::facts::Facts;
+use crate::node::profile::Role;
 use crate::observe::live::serving::{self, Kubelet};
+use crate::pki::name::word;
 use crate::pki::san::San;
 
 /// How long the kubelet may take to write its request after its start.
@@ -36,7 +38,9 @@ impl ProcessController<'_> {
             request.ok_or(GateError::NoRequest)
         });
         let seen = match found {
-            Ok(Waited::Passed(request)) => self.decide(&request, node),
+            Ok(Waited::Passed(request)) => {
+                self.decide(&request, why_foreign(&request, node, &self.inventory.facts))
+            },
             Ok(Waited::Unseen(why)) => why,
             // The kubelet may have a valid certificate.
             Err(_) => "no request of this node's kubelet waits for approval".to_owned(),
@@ -48,10 +52,39 @@ impl ProcessController<'_> {
         }
     }
 
-    fn decide(&self, request: &Value, node: &str) -> String {
+    /// Approves the request of another kubelet, whose names the operator has seen, unless one is that of this node's API server.
+    pub(super) fn approve_request(&self, uid: &str) -> Converged {
+        let (watch, access) = (Instant::now(), self.access());
+        let kube = access.kube(ANSWER).map_err(GateError::from);
+        let seen = match kube.and_then(|kube| Ok(serving::with_uid(&kube, uid)?)) {
+            Ok(Some(request)) => self.decide(&request, why_not(&request, self.names_of_api())),
+            Ok(None) => format!("{uid} was not approved: there is no such request"),
+            Err(error) => format!("{uid} could not be approved: {error}"),
+        };
+        Converged {
+            seen: vec![seen],
+            took_ms: millis(watch),
+            ..Converged::default()
+        }
+    }
+
+    /// `None` if they cannot be read.
+    fn names_of_api(&self) -> Option<Vec<San>> {
+        let server = self.profile.with_role(Role::ApiServer)?;
+        let ids = server
+            .serves
+            .iter()
+            .filter_map(|port| port.credential.as_deref());
+        let leaves = ids.filter_map(|id| self.access().leaf(id).ok());
+        let names: Vec<San> = leaves.flat_map(|leaf| leaf.sans.clone()).collect();
+        (!names.is_empty()).then_some(names)
+    }
+
+    /// The request is sent back with its uid and version, so the API server approves no other one.
+    fn decide(&self, request: &Value, refusal: Option<String>) -> String {
         let name = serving::name(request);
-        if let Some(why) = why_foreign(request, node, &self.inventory.facts) {
-            return format!("{name} was not approved: {why}");
+        if let Some(why) = refusal {
+            return format!("{} was not approved: {why}", word(name));
         }
         let mut approved = request.clone();
         approved["status"]["conditions"] = json!([{
@@ -68,6 +101,28 @@ impl ProcessController<'_> {
             Err(error) => format!("{name} could not be approved: {error}"),
         }
     }
+}
+
+/// Why the request of another kubelet must not be approved, although the operator named it.
+fn why_not(request: &Value, of_api: Option<Vec<San>>) -> Option<String> {
+    let Some(of_api) = of_api else {
+        return Some("this node has no certificate of an API server to compare it with".to_owned());
+    };
+    let names = match serving::shown_names(request) {
+        Ok(names) => names,
+        Err(why) => return Some(why),
+    };
+    let is_same = |one: &San, other: &San| {
+        let one = one.to_string();
+        one.trim_end_matches('.')
+            .eq_ignore_ascii_case(&other.to_string())
+    };
+    let taken = names
+        .iter()
+        .find(|name| of_api.iter().any(|own| is_same(name, own)));
+    taken.map(|name| {
+        format!("{name} is a name of the API server; on a control plane: --approve-serving")
+    })
 }
 
 /// Why a request is not for this node alone; `None` if it is.
@@ -106,6 +161,17 @@ mod tests {
         let twice = STANDARD.encode(format!(" {text}{text}"));
         assert!(why_foreign(&json!({ "spec": { "request": twice } }), "cp1", &facts).is_some());
         why_foreign(&request, "cp1", &facts)
+    }
+
+    #[test]
+    fn no_other_kubelet_gets_a_name_of_the_api_server() {
+        let of_api = || Some(vec![San::Dns("api.lab".into())]);
+        let request = |name| serving::tests::request("w1", None, name);
+        assert_eq!(why_not(&request("w1"), of_api()), None);
+        assert!(why_not(&request("w1"), None).is_some());
+        for name in ["api.lab", "API.lab.", "*.lab"] {
+            assert!(why_not(&request(name), of_api()).is_some(), "{name}");
+        }
     }
 
     #[test]

@@ -193,6 +193,9 @@ impl<'a> ProcessController<'a> {
         if step.act == ProcessAction::Approve {
             return Ok(self.approve());
         }
+        if let ProcessAction::ApproveRequest(uid) = &step.act {
+            return Ok(self.approve_request(uid));
+        }
         if let ProcessAction::Publish { former, coming } = &step.act {
             return self.publish(
                 match way {
@@ -234,6 +237,7 @@ impl<'a> ProcessController<'a> {
             (ProcessAction::Prove(proof), Direction::Forward) => self.prove(consumer, proof),
             (
                 ProcessAction::Approve
+                | ProcessAction::ApproveRequest(_)
                 | ProcessAction::Nodes(_)
                 | ProcessAction::Publish { .. }
                 | ProcessAction::Settle,

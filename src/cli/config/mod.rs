@@ -188,6 +188,7 @@ pub fn with_restarts(policy: Policy, args: &Restarts) -> Policy {
         },
         hold_controllers: args.hold_controllers,
         approve_serving: args.approve_serving,
+        approve_requests: args.approve_request.clone(),
         despite_peers: args.despite_peers,
         ..policy
     }

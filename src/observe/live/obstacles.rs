@@ -285,8 +285,10 @@ pub(super) fn taken_ports(live: &Live) -> Vec<Obstacle> {
 
 /// The program that has taken a port of a component while that was restarted.
 pub(crate) fn rival(access: &Access, consumer: &Consumer) -> Option<Obstacle> {
-    let mut ports = ports::of(consumer, access.profile, access.inventory);
-    ports.find_map(|(port, _)| taken(&consumer.id, port.at.port()))
+    let ports = ports::of(consumer, access.profile, access.inventory);
+    // A listener at another address is not in its way.
+    let mut held = ports.filter(|(port, host)| ports::is_held(*host, port.at.port()));
+    held.find_map(|(port, _)| taken(&consumer.id, port.at.port()))
 }
 
 /// Who keeps a component from its port.

@@ -7,7 +7,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use crate::host::clock;
 use crate::host::kube::{Kube, KubeError};
 use crate::node::facts::Facts;
 use crate::node::live_state::{Check, CheckKind};
@@ -16,7 +15,6 @@ use crate::observe::clients::Access;
 use crate::pki::csr::Request;
 use crate::pki::name::{is_id, is_object_name, word};
 use crate::pki::san::San;
-use crate::pki::utc::Utc;
 use crate::pki::{crypto, pem};
 
 pub(crate) const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
@@ -29,9 +27,6 @@ const CREDENTIAL: &str = "authentication.kubernetes.io/credential-id";
 /// How many requests of other nodes are shown, and how many names each may have.
 const MOST_SHOWN: usize = 5;
 const MOST_NAMES: usize = 8;
-
-/// Kubernetes deletes a request after a day, and its name is free again. A kubelet that still waits has made a newer one.
-const OLD: i64 = Utc::DAY / 2;
 
 /// This node's kubelet, if it asks the cluster for its serving certificate.
 pub(crate) struct Kubelet<'a> {
@@ -71,7 +66,7 @@ impl<'a> Kubelet<'a> {
     }
 
     /// Reports the newest waiting request of each node.
-    fn checks(&self, listed: &Value, now: Utc) -> Vec<Check> {
+    fn checks(&self, listed: &Value) -> Vec<Check> {
         let mut items: Vec<&Value> = listed["items"].as_array().into_iter().flatten().collect();
         items.sort_by_key(|item| created(item));
         let own = items.iter().rfind(|item| self.waits_for(item)).map(|item| {
@@ -82,11 +77,6 @@ impl<'a> Kubelet<'a> {
         });
         let by_node = items
             .into_iter()
-            .filter(|item| {
-                created(item)
-                    .and_then(Utc::parse)
-                    .is_none_or(|at| now.since(at) < OLD)
-            })
             .filter_map(|item| Some((waiting_node(item)?, item)));
         let others: BTreeMap<&str, &Value> =
             by_node.filter(|(node, _)| *node != self.node).collect();
@@ -102,7 +92,7 @@ pub(super) fn look(access: &Access, kube: &Kube) -> Vec<Check> {
         return Vec::new();
     };
     match kube.get(&format!("{REQUESTS}?{SERVING}")) {
-        Ok(listed) => kubelet.checks(&listed, clock::system_now()),
+        Ok(listed) => kubelet.checks(&listed),
         Err(error) => vec![Check::unchecked(
             CheckKind::Approval,
             "requests of kubelets",
@@ -164,50 +154,56 @@ fn waiting_node(request: &Value) -> Option<&str> {
     (decided.is_none_or(Vec::is_empty) && is_plain).then_some(node)
 }
 
-/// Whether a request has only the metadata that a kubelet gives it. By means of an owner or a finalizer, a node could have it deleted, and
-/// make another one under the name that the operator approves.
-fn is_as_of_kubelet(request: &Value) -> bool {
-    let usual = [
-        "creationTimestamp",
-        "generateName",
-        "managedFields",
-        "name",
-        "resourceVersion",
-        "uid",
-    ];
-    let metadata = request["metadata"].as_object().into_iter();
-    let mut keys = metadata.flat_map(|metadata| metadata.keys());
-    let suffix = name(request).strip_prefix("csr-");
-    keys.all(|key| usual.contains(&key.as_str()))
-        && suffix.is_some_and(|suffix| suffix.bytes().all(|byte| byte.is_ascii_alphanumeric()))
+/// The names in the waiting request of any kubelet, or why they cannot be shown in full.
+pub(crate) fn shown_names(request: &Value) -> Result<Vec<San>, String> {
+    let node = waiting_node(request).ok_or("no kubelet waits for it")?;
+    let names = names(request, node)?;
+    let is_plain = |san: &San| match san {
+        San::Dns(name) => is_object_name(name),
+        other => matches!(other, San::Ip(_)),
+    };
+    if names.len() > MOST_NAMES || !names.iter().all(is_plain) {
+        return Err("it has other names than a kubelet asks for".to_owned());
+    }
+    Ok(names)
+}
+
+/// The request for a serving certificate with this uid. A worker can have his request deleted and make another one under the same name, but
+/// the API server chooses each uid, and never changes what a request asks for.
+pub(crate) fn with_uid(kube: &Kube, wanted: &str) -> Result<Option<Value>, KubeError> {
+    let mut found = None;
+    kube.each(&format!("{REQUESTS}?{SERVING}"), &mut |item| {
+        if uid(item) == wanted {
+            found = Some(item.clone());
+        }
+    })?;
+    Ok(found)
+}
+
+fn uid(request: &Value) -> &str {
+    request["metadata"]["uid"].as_str().unwrap_or_default()
 }
 
 /// Shows the names itself: `kubectl describe` prints the line ends in them, so a request can look like another one there.
 fn of_others(waiting: &BTreeMap<&str, &Value>) -> Option<Check> {
-    let shown = waiting.iter().take(MOST_SHOWN).map(|(node, request)| {
-        let is_plain = |san: &San| match san {
-            San::Dns(name) => is_object_name(name),
-            other => matches!(other, San::Ip(_)),
-        };
-        let names = names(request, node)
-            .ok()
-            .filter(|_| is_as_of_kubelet(request));
-        match names.filter(|names| names.len() <= MOST_NAMES && names.iter().all(is_plain)) {
-            Some(names) => {
+    let shown = waiting
+        .iter()
+        .take(MOST_SHOWN)
+        .map(|(node, request)| match shown_names(request) {
+            Ok(names) => {
                 let names: Vec<String> = names.iter().map(San::to_string).collect();
-                format!("{} of {node} for {}", name(request), names.join(", "))
+                // The uid comes last, so a text that is cut has none without all its names.
+                format!("{node} for {}: {}", names.join(", "), uid(request))
             },
-            None => format!("one of {} that no kubelet would make", word(node)),
-        }
-    });
+            Err(_) => format!("one of {} that no kubelet would make", word(node)),
+        });
     let why = format!(
         "{} kubelets wait for approval of their serving certificates ({})",
         waiting.len(),
         shown.collect::<Vec<String>>().join("; ")
     );
-    // No ready command: a node can ask for the name or the address of an API server.
-    let hint = "approve only a request that is named here, and only if all its names and addresses are that node's own and no \
-                API server's: kubectl certificate approve <NAME>";
+    // No ready command: a node can ask for the name or the address of another one.
+    let hint = "only if all names and addresses of a request are that node's own: rescue-kit run --approve-request <UID>";
     let check = Check::new(CheckKind::Approval, "other nodes", Some(why)).with_hint(hint);
     (!waiting.is_empty()).then_some(check)
 }
@@ -242,11 +238,11 @@ pub(crate) mod tests {
         said_about(&request(node, credential, name))
     }
 
-    fn request(node: &str, credential: Option<&str>, name: &str) -> Value {
+    pub(crate) fn request(node: &str, credential: Option<&str>, name: &str) -> Value {
         let user = format!("system:node:{node}");
         let text = text("system:node:w1", "system:nodes", &[San::Dns(name.into())]);
         json!({
-            "metadata": { "name": "csr-1" },
+            "metadata": { "name": "csr-1", "uid": "uid-1" },
             "spec": { "username": user, "request": STANDARD.encode(text), "extra": { CREDENTIAL: [credential] } },
         })
     }
@@ -256,7 +252,7 @@ pub(crate) mod tests {
             node: "cp1",
             credentials: vec!["own".to_owned()],
         };
-        let checks = kubelet.checks(&json!({ "items": [request] }), clock::system_now());
+        let checks = kubelet.checks(&json!({ "items": [request] }));
         match checks.first().map(|check| &check.outcome) {
             Some(Outcome::Fail(why)) => why.clone(),
             _ => String::new(),
@@ -272,25 +268,11 @@ pub(crate) mod tests {
 
     #[test]
     fn a_request_of_another_node_is_shown_with_plain_names_or_not_at_all() {
-        assert!(said("w1", None, "w1.lab").ends_with("(csr-1 of w1 for w1.lab)"));
-        assert!(!said("w1", None, "w1\nw2").contains("csr-1"));
-        assert!(!said("w2", None, "w2").contains("csr-1"));
+        assert!(said("w1", None, "w1.lab").ends_with("(w1 for w1.lab: uid-1)"));
+        assert!(!said("w1", None, "w1\nw2").contains("uid-1"));
+        assert!(!said("w2", None, "w2").contains("uid-1"));
         for node in ["w1 approve it", &"w".repeat(254)] {
             assert_eq!(said(node, None, "w1"), "");
-        }
-    }
-
-    #[test]
-    fn a_request_whose_name_could_soon_be_that_of_another_is_not_named() {
-        for (field, value) in [
-            ("ownerReferences", json!([{ "kind": "CSINode" }])),
-            ("deletionTimestamp", json!("2020-01-01T00:00:00Z")),
-            ("name", json!("csr-1.")),
-            ("creationTimestamp", json!("2020-01-01T00:00:00Z")),
-        ] {
-            let mut request = request("w1", None, "w1");
-            request["metadata"][field] = value;
-            assert!(!said_about(&request).contains("csr-1"), "{field}");
         }
     }
 
