@@ -343,7 +343,7 @@ fn a_second_copy_of_the_backup_is_written_to_the_chosen_directory() {
 fn a_second_copy_for_a_stick_is_encrypted() {
     let node = Node::real("p256", "expired");
     let script = r#"cd "$1/.."; mkdir stick; truncate --size 16M image; chown 1000 image; mkfs.ext4 -q image; mount -o loop image stick
-        "$0" --root "$1"; echo strong | "$0" backup verify stick/backup-*.age --passphrase-file -"#;
+        "$0" --root "$1"; echo six strong words | "$0" backup verify stick/backup-*.age --passphrase-file -"#;
     let root = node.root.to_str().unwrap();
     let words = ["unshare", "--mount", "sh", "-euc", script, BINARY, root];
     let mut terminal = Terminal::start(CONSOLE, &words, &[]);
@@ -355,10 +355,33 @@ fn a_second_copy_for_a_stick_is_encrypted() {
     answer(&mut terminal, "--encrypt-to=passphrase", "2");
     for question in ["Passphrase of the copies", "once more"] {
         terminal.wait_for_secret(question);
-        terminal.type_text("strong");
+        terminal.type_text("six strong words");
         terminal.press(Key::Enter);
     }
     assert_eq!(terminal.exit(), 0);
+}
+
+#[test]
+fn a_short_passphrase_is_refused() {
+    let node = Node::real("p256", "expired");
+    let root = node.root.to_str().unwrap();
+    let words = [
+        BINARY,
+        "--root",
+        root,
+        "backup",
+        "create",
+        "--to",
+        root,
+        "--encrypt-to",
+        "passphrase",
+    ];
+    let mut terminal = Terminal::start(CONSOLE, &words, &[]);
+    terminal.wait_for_secret("Passphrase of the copies");
+    terminal.type_text("eleven sign");
+    terminal.press(Key::Enter);
+    terminal.wait_for("at least 12 characters");
+    assert_eq!(terminal.exit(), 5);
 }
 
 #[test]

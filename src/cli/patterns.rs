@@ -72,14 +72,14 @@ pub(super) fn refuse_bare(path: &Path) -> Result<(), Failure> {
     Err(Failure::usage(text, BARE))
 }
 
-/// There, also refuses a public key with a comment: `*.pub` finds a file that is named like such a key.
-pub(super) fn refuse_key_with_comment(key: &str) -> Result<(), Failure> {
+/// Refuses a public key that `*.pub` may have found as the name of a file, also in a copy of a stick. It has a comment then.
+pub(super) fn refuse_name_as_key(key: &str) -> Result<(), Failure> {
     let words = if key.starts_with("ssh-") { 2 } else { 1 };
-    if key.split_whitespace().count() <= words || !is_foreign(Path::new(".")) {
+    let may_be_file = || Path::new(key).symlink_metadata().is_ok() || is_foreign(Path::new("."));
+    if key.split_whitespace().count() <= words || !may_be_file() {
         return Ok(());
     }
-    let text =
-        "the key behind --encrypt-to could be the name of a file on this removable disk or share";
+    let text = "the key behind --encrypt-to could be the name of a file in this directory";
     let hint = "type the key without its comment, or work in another directory";
     Err(Failure::usage(text, hint))
 }

@@ -24,6 +24,9 @@ use crate::report::text::labelled;
 /// The largest key or passphrase file, in bytes.
 const LIMIT: usize = 1 << 20;
 
+/// The shortest passphrase that may be typed for copies, in characters.
+const SHORTEST: usize = 12;
+
 /// Reads a passphrase from a file, else asks for it. `of` names what it belongs to.
 pub(super) fn passphrase(
     context: &Context,
@@ -148,6 +151,11 @@ pub(super) fn readers(context: &Context, args: &CopyArgs) -> Result<Option<Reade
         let file = args.passphrase_file.as_deref();
         file.map_or(Ok(()), refuse_exposed)?;
         let passphrase = passphrase(context, file, "the copies")?;
+        if file.is_none() && passphrase.chars().count() < SHORTEST {
+            let text = "the passphrase is too short: whoever gets a copy can try any number of them, and then has the keys of the CAs";
+            let hint = format!("repeat the command, and type at least {SHORTEST} characters");
+            return Err(Failure::new(Exit::Refused, text, hint));
+        }
         if file.is_none() && passphrase != self::passphrase(context, None, "the copies, once more")?
         {
             return Err(Failure::new(
@@ -167,7 +175,7 @@ pub(super) fn readers(context: &Context, args: &CopyArgs) -> Result<Option<Reade
         return Ok(Some(Readers::with_passphrase(&passphrase)));
     }
     let text = if to.starts_with("age1") || to.starts_with("ssh-") {
-        patterns::refuse_key_with_comment(to)?;
+        patterns::refuse_name_as_key(to)?;
         to.clone()
     } else {
         let path = Path::new(to);

@@ -44,6 +44,9 @@ pub struct Inventory {
     /// The keys that rotations on this node have dropped; only where the copies of CAs in the API are looked at.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_keys: Vec<Digest>,
+    /// Likewise the keys that were trusted until a rollback. Unlike those, they may be trusted again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub withdrawn_keys: Vec<Digest>,
     /// The running processes; only for a live system.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub live: Option<Live>,
@@ -54,6 +57,13 @@ pub struct Inventory {
 pub struct KeyChange {
     pub before: Vec<Digest>,
     pub after: Vec<Digest>,
+}
+
+/// What the runs of a node have changed, oldest first.
+#[derive(Debug, Default)]
+pub struct Rotations {
+    pub done: Vec<KeyChange>,
+    pub undone: Vec<KeyChange>,
 }
 
 impl KeyChange {
@@ -475,9 +485,10 @@ impl Inventory {
             .any(|keys| keys.len() > 1)
     }
 
-    /// Adds what earlier phases of rotations changed, oldest first. The files alone do not always show which key is the new one: public
+    /// Adds what earlier phases of rotations changed. The files alone do not always show which key is the new one: public
     /// keys have no dates, and a company's CA can be older than the cluster's.
-    pub fn add_rotations(&mut self, changes: &[KeyChange]) {
+    pub fn add_rotations(&mut self, rotations: &Rotations) {
+        let changes = &rotations.done;
         let new_key = |keys: Vec<Digest>| {
             let is_unfinished =
                 |change: &&KeyChange| change.after.iter().all(|key| keys.contains(key));
@@ -501,6 +512,16 @@ impl Inventory {
         let trusted: Vec<Digest> = cas.flat_map(AuthorityState::trusted_keys).collect();
         let removed = changes.iter().flat_map(KeyChange::removed);
         self.former_keys = removed.filter(|key| !trusted.contains(key)).collect();
+        let added_again: Vec<Digest> = changes.iter().flat_map(KeyChange::added).collect();
+        let withdrawn = rotations.undone.iter().flat_map(KeyChange::added);
+        let withdrawn =
+            withdrawn.filter(|key| !trusted.contains(key) && !added_again.contains(key));
+        self.withdrawn_keys = withdrawn.collect();
+    }
+
+    /// The keys whose CAs the API should no longer have.
+    pub fn unwanted_keys(&self) -> Vec<Digest> {
+        [self.former_keys.as_slice(), &self.withdrawn_keys].concat()
     }
 
     pub fn authority(&self, id: &str) -> Option<&AuthorityState> {

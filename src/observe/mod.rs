@@ -20,8 +20,8 @@ use crate::host::fs::disk::Disk;
 use crate::host::{parallel, systemd};
 use crate::node::facts::{CHANGEABLE, Facts};
 use crate::node::inventory::{
-    AuthorityState, CredentialState, Inventory, KeyChange, KeyFacts, KeyPairState, KubeconfigState,
-    Node, Placement, Scope, WantedName,
+    AuthorityState, CredentialState, Inventory, KeyFacts, KeyPairState, KubeconfigState, Node,
+    Placement, Rotations, Scope, WantedName,
 };
 use crate::node::kubeconfig::{Kubeconfig, Material};
 use crate::node::location::{Observed, Place};
@@ -114,7 +114,7 @@ pub fn observe(
     disk: &Disk,
     profile: &Profile,
     look: &ObserveOptions,
-    rotations: impl FnOnce() -> Vec<KeyChange>,
+    rotations: impl FnOnce() -> Rotations,
 ) -> Result<Inventory, StoreError> {
     let reader = Reader::new(disk, &look.known);
     let mut facts = of_configuration(&reader, profile)?;
@@ -198,6 +198,7 @@ pub fn observe(
         key_pairs,
         found,
         former_keys: Vec::new(),
+        withdrawn_keys: Vec::new(),
         live: None,
     };
     if inventory.may_be_rotating() || disk.is_live() && look.depth == Depth::Proof {

@@ -282,6 +282,8 @@ fn write_proved(
     })?;
     let (length, stored, plain) = written.ok_or(CopyError::Differs)?;
     let file = directory.open(name)?.ok_or(CopyError::Differs)?;
+    // Otherwise the kernel would answer from memory. A file system that takes no such advice is read all the same.
+    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap_or_default();
     let proved = is_as_written(file, length, stored, plain);
     if !matches!(proved, Ok(true)) {
         directory.remove_file(name)?;

@@ -10,7 +10,7 @@ use crate::apply::journal::{self, RunEnd};
 use crate::apply::run_dir;
 use crate::host::fs::{Disk, RunDir, StoreError, medium};
 use crate::host::parallel;
-use crate::node::inventory::{Inventory, Node};
+use crate::node::inventory::{Inventory, Node, Rotations};
 use crate::node::location::{Meta, Observed, Place, Version};
 use crate::observe::{self, Depth, ObserveOptions};
 use crate::ops::copies::{self, Elsewhere, Kept};
@@ -182,7 +182,7 @@ pub fn read_copy(target: &Target, directory: &Path) -> Result<Backup, RescueErro
         depth: Depth::Files,
         ..target.look.clone()
     };
-    let inventory = observe::observe(&disk, &target.profile, &look, Vec::new)?;
+    let inventory = observe::observe(&disk, &target.profile, &look, Rotations::default)?;
     let backup = Backup::collect(&disk, &target.profile, &inventory, AuthorityKeys::Kept);
     let mut backup = backup.map_err(RescueError::Backup)?;
     if backup.manifest.entries.is_empty() {

@@ -10,7 +10,7 @@ use crate::apply::run_dir::{self, Run, RunError};
 use crate::diagnose::remedy::Remedy;
 use crate::host::clock::Stopwatch;
 use crate::host::fs::StoreError;
-use crate::node::inventory::KeyChange;
+use crate::node::inventory::{KeyChange, Rotations};
 use crate::node::temporary_access::{ActiveGrant, Kind};
 use crate::observe;
 use crate::ops::copies;
@@ -186,13 +186,20 @@ pub fn left_open(target: &Target) -> Result<LeftOpen, StoreError> {
     Ok(left)
 }
 
-/// How finished runs changed the trusted keys, oldest first. Skips unreadable runs, which `runs list` reports.
-pub fn rotations(target: &Target) -> Vec<KeyChange> {
+/// How finished runs changed the trusted keys. Skips unreadable runs, which `runs list` reports.
+pub fn rotations(target: &Target) -> Rotations {
     let names = run_names(target).unwrap_or_default().into_iter();
     let names = names.filter(|name| changes_keys(target, name) == Some(true));
     let runs = names.filter_map(|name| open_run(target, &name).ok());
-    let done = runs.filter(|run| journal::end(run.records()) == Some(RunEnd::Done));
-    done.flat_map(|run| run.plan.keys).collect()
+    let mut rotations = Rotations::default();
+    for run in runs {
+        match journal::end(run.records()) {
+            Some(RunEnd::Done) => rotations.done.extend(run.plan.keys),
+            Some(RunEnd::RolledBack) => rotations.undone.extend(run.plan.keys),
+            None => {},
+        }
+    }
+    rotations
 }
 
 /// Skips the rest of the plan and the journal: a node can have hundreds of runs.

@@ -484,13 +484,13 @@ impl Draft<'_> {
     fn publish(&mut self, keys: &[KeyChange], inventory: &Inventory) {
         let coming: Vec<_> = keys.iter().flat_map(KeyChange::added).collect();
         let earlier = inventory
-            .former_keys
-            .iter()
+            .unwanted_keys()
+            .into_iter()
             .filter(|key| !coming.contains(key));
         let former = keys
             .iter()
             .flat_map(KeyChange::removed)
-            .chain(earlier.copied())
+            .chain(earlier)
             .collect();
         let why = "API objects contain copies of the CAs";
         self.push("node", ProcessAction::Publish { former, coming }, why);
@@ -498,7 +498,7 @@ impl Draft<'_> {
 
     fn approve_requests(&mut self, policy: &Policy) {
         for uid in &policy.approve_requests {
-            let why = "was asked for (--approve-request), if it has no name of the API server";
+            let why = "was asked for (--approve-request), if it has no name of a control plane";
             self.push("node", ProcessAction::ApproveRequest(uid.clone()), why);
         }
     }
@@ -526,7 +526,7 @@ pub(super) fn silent_peer<'a>(
     quorum::missed_voter(inventory, profile).filter(|_| stops)
 }
 
-/// The obstacles that prevent this plan. If it neither stops nor starts a process, only disk and etcd obstacles count.
+/// The obstacles that prevent this plan. If it neither stops nor starts a process, only a full disk counts, and an alarm of etcd if it checks one.
 pub(super) fn blocking_obstacles<'a>(
     restarts: &Restarts,
     live: &'a Live,
@@ -549,12 +549,14 @@ pub(super) fn blocking_obstacles<'a>(
     };
     let forbidding = live.forbidding().filter(|obstacle| match obstacle.kind {
         ObstacleKind::Unit => is_started(&obstacle.subject),
+        // With expired certificates, etcdctl cannot clear the alarm.
+        ObstacleKind::Etcd => !restarts.converge.is_empty(),
         _ => acts || !is_about_processes(obstacle),
     });
     forbidding.collect()
 }
 
-/// Whether an obstacle matters only to a plan that stops or starts processes.
+/// Whether an obstacle matters only to a plan that stops, starts or checks processes.
 pub(super) fn is_about_processes(obstacle: &Obstacle) -> bool {
-    !matches!(obstacle.kind, ObstacleKind::Disk | ObstacleKind::Etcd)
+    obstacle.kind != ObstacleKind::Disk
 }

@@ -687,7 +687,9 @@ fn a_name_that_leads_to_no_file_becomes_no_flag_and_no_sentence() {
 #[test]
 fn the_name_of_a_file_becomes_no_key_for_the_copies() {
     let script = r#"ssh-keygen -q -t ed25519 -N '' -C id.pub -f ~/key; key=$(cat ~/key.pub)
-        rk backup create --to stick --encrypt-to "$key"; cd stick
+        rk backup create --to stick --encrypt-to "$key"
+        named="$(age-keygen | age-keygen -y)
+        #.pub"; touch "$named"; rk backup create --to stick --encrypt-to *.pub 2>&1 | grep 'without its comment'; cd stick
         rk backup create --to . --encrypt-to "$key" 2>&1 | grep 'without its comment'
         rk backup create --to . --encrypt-to "${key% *}""#;
     with_stick("ext4", script);
@@ -697,6 +699,7 @@ fn the_name_of_a_file_becomes_no_key_for_the_copies() {
 fn no_kubeconfig_is_printed_into_a_file_that_others_can_read() {
     let script = r#"umask 022; refused 'other users could read the key' kubeconfig user --client-name jane --yes
         umask 077; chown 1000 ~/said; chmod 600 ~/said; refused 'other users could read the key' kubeconfig user --client-name jane --yes
+        rk kubeconfig user --client-name jane --yes >stick/jane.conf || [ $? = 5 ]; [ ! -s stick/jane.conf ]
         rk kubeconfig user --client-name jane --yes >jane.conf; grep -q client-key-data "$PWD/jane.conf""#;
     with_stick("ext4", script);
 }

@@ -97,9 +97,19 @@ fn f_what_the_kubelet_rotates_meanwhile_is_never_overwritten() {
         "/root/copy.json",
     ];
     lab.kit("cp1", &of_copy).exits(3);
-    lab.kit("cp1", &["apply", "/root/copy.json", "--yes"])
-        .exits(5)
-        .says("the plan was made from a copy of the files");
+    let digest = lab.shell("cp1", "sha256sum </root/copy.json | cut -c -64");
+    lab.kit(
+        "cp1",
+        &[
+            "apply",
+            "/root/copy.json",
+            "--sha256",
+            digest.trim(),
+            "--yes",
+        ],
+    )
+    .exits(5)
+    .says("the plan was made from a copy of the files");
     rotate(&lab, "2026-01-01-01-01-01");
     let rotated = lab.listing("cp1");
     let refused = lab.kit("cp1", &["apply", plan, "--yes"]).exits(5);

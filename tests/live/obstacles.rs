@@ -82,7 +82,11 @@ fn q_an_etcd_without_space_is_named_first() {
         .exits(3)
         .says(&format!("cause: {full}"))
         .says("etcdctl alarm disarm");
-    refused.exits(5).says(full);
+    refused.exits(5).says(full).says("run --restart never");
+    lab.kit("cp1", &["run", "--yes", "--restart", "never"]).ok();
+    lab.etcdctl("cp1", &["alarm", "disarm"])
+        .ok()
+        .says("NOSPACE");
 }
 
 /// A port is free for a moment while its component is restarted. With the old files, the component would not start, either.

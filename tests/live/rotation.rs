@@ -421,3 +421,40 @@ fn a_phase_that_left_the_api_alone_is_noticed_and_completed() {
     assert_forgotten(&lab, &["cp1"], &former);
     turn(&lab, "cp1", "drop").ok().says("nothing to do");
 }
+
+/// The API server copies a CA from its file by itself, and never takes one out.
+#[test]
+fn a_ca_that_a_rollback_left_in_the_api_is_noticed_and_removed() {
+    let lab = ControlPlane::one();
+    begin(&lab, &["ca"]);
+    let new = lab.shell("cp1", &format!("cat {NEW}/ca.crt"));
+    let trust = [
+        "ca",
+        "rotate",
+        "trust",
+        "--from",
+        NEW,
+        "--restart",
+        "never",
+        "--yes",
+    ];
+    lab.kit("cp1", &trust);
+    let words = [
+        "get",
+        "cm",
+        "-n",
+        "kube-system",
+        "extension-apiserver-authentication",
+        "-o",
+        "yaml",
+    ];
+    let line = new.lines().nth(1).unwrap();
+    lab.wait("the new CA in the API", || {
+        lab.kubectl("cp1", &words).stdout.contains(line)
+    });
+    lab.kit("cp1", &["rollback", "--yes"])
+        .says("still trusts a CA that this node has dropped");
+    turn(&lab, "cp1", "drop").ok();
+    assert_forgotten(&lab, &["cp1"], &new);
+    turn(&lab, "cp1", "trust").ok();
+}

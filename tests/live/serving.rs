@@ -87,12 +87,13 @@ fn the_request_of_another_node_is_approved_only_as_it_was_shown() {
     let shown = ask("w9");
     let (_, said) = lab.json("cp1", &["verify"]);
     assert!(
-        said.to_string().contains(&format!("w9 for w9: {shown}")),
+        said.to_string()
+            .contains(&format!("w9 for w9 with the uid {shown}")),
         "{said:#}"
     );
     let exchanged = ask("kubernetes");
     approve(&shown).says("no such request");
-    approve(&exchanged).says("is a name of the API server");
+    approve(&exchanged).says("is a name of a control plane");
     assert_eq!(field(".status.conditions"), "");
     approve(&ask("w9")).says("was approved");
     lab.wait("certificate", || !field(".status.certificate").is_empty());

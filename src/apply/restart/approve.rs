@@ -9,6 +9,7 @@ use crate::apply::journal::Converged;
 use crate::apply::restart::control::millis;
 use crate::apply::restart::wait::{Wait, Waited};
 use crate::apply::restart::{ANSWER, GateError, ProcessController};
+use crate::host::kube::Kube;
 use crate::node::facts::Facts;
 use crate::node::profile::Role;
 use crate::observe::live::serving::{self, Kubelet};
@@ -18,6 +19,8 @@ use crate::pki::san::San;
 /// How long the kubelet may take to write its request after its start.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Here the API servers list their addresses.
+const API_SERVERS: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes";
 
 impl ProcessController<'_> {
     /// Approves a waiting request whose subject and names are this node's own. Refuses any other, and says so.
@@ -52,15 +55,21 @@ impl ProcessController<'_> {
         }
     }
 
-    /// Approves the request of another kubelet, whose names the operator has seen, unless one is that of this node's API server.
+    /// Approves the request of another kubelet, whose names the operator has seen, unless one is that of a control plane.
     pub(super) fn approve_request(&self, uid: &str) -> Converged {
-        let (watch, access) = (Instant::now(), self.access());
-        let kube = access.kube(ANSWER).map_err(GateError::from);
-        let seen = match kube.and_then(|kube| Ok(serving::with_uid(&kube, uid)?)) {
-            Ok(Some(request)) => self.decide(&request, why_not(&request, self.names_of_api())),
-            Ok(None) => format!("{uid} was not approved: there is no such request"),
-            Err(error) => format!("{uid} could not be approved: {error}"),
+        let watch = Instant::now();
+        let decided = || -> Result<String, GateError> {
+            let kube = self.access().kube(ANSWER)?;
+            let Some(request) = serving::with_uid(&kube, uid)? else {
+                return Ok(format!(
+                    "{uid} was not approved: no such request is the newest that a kubelet waits for"
+                ));
+            };
+            let taken = self.names_of_control_planes(&kube)?;
+            Ok(self.decide(&request, why_not(&request, &taken)))
         };
+        let seen =
+            decided().unwrap_or_else(|error| format!("{uid} could not be approved: {error}"));
         Converged {
             seen: vec![seen],
             took_ms: millis(watch),
@@ -68,16 +77,24 @@ impl ProcessController<'_> {
         }
     }
 
-    /// `None` if they cannot be read.
-    fn names_of_api(&self) -> Option<Vec<San>> {
-        let server = self.profile.with_role(Role::ApiServer)?;
-        let ids = server
-            .serves
-            .iter()
-            .filter_map(|port| port.credential.as_deref());
+    /// The names that this node's API server has, and the addresses of the others and of etcd's members.
+    fn names_of_control_planes(&self, kube: &Kube) -> Result<Vec<San>, GateError> {
+        let server = self.profile.with_role(Role::ApiServer);
+        let ports = server.into_iter().flat_map(|server| &server.serves);
+        let ids = ports.filter_map(|port| port.credential.as_deref());
         let leaves = ids.filter_map(|id| self.access().leaf(id).ok());
-        let names: Vec<San> = leaves.flat_map(|leaf| leaf.sans.clone()).collect();
-        (!names.is_empty()).then_some(names)
+        let mut names: Vec<San> = leaves.flat_map(|leaf| leaf.sans.clone()).collect();
+        if names.is_empty() {
+            return Err(GateError::Unseen(
+                "this node has no certificate of an API server to compare it with".to_owned(),
+            ));
+        }
+        let members = self.inventory.live.iter().flat_map(|live| &live.members);
+        names.extend(members.filter_map(|member| Some(San::Ip(member.peer?.ip()))));
+        let slice = kube.get(API_SERVERS)?;
+        let servers = slice["endpoints"].as_array().into_iter().flatten();
+        names.extend(servers.filter_map(|one| San::parse(one["addresses"][0].as_str()?)));
+        Ok(names)
     }
 
     /// The request is sent back with its uid and version, so the API server approves no other one.
@@ -104,25 +121,16 @@ impl ProcessController<'_> {
 }
 
 /// Why the request of another kubelet must not be approved, although the operator named it.
-fn why_not(request: &Value, of_api: Option<Vec<San>>) -> Option<String> {
-    let Some(of_api) = of_api else {
-        return Some("this node has no certificate of an API server to compare it with".to_owned());
-    };
+fn why_not(request: &Value, of_control_planes: &[San]) -> Option<String> {
     let names = match serving::shown_names(request) {
         Ok(names) => names,
         Err(why) => return Some(why),
     };
-    let is_same = |one: &San, other: &San| {
-        let one = one.to_string();
-        one.trim_end_matches('.')
-            .eq_ignore_ascii_case(&other.to_string())
-    };
-    let taken = names
-        .iter()
-        .find(|name| of_api.iter().any(|own| is_same(name, own)));
-    taken.map(|name| {
-        format!("{name} is a name of the API server; on a control plane: --approve-serving")
-    })
+    let is_taken = |name: &&San| of_control_planes.iter().any(|own| own.covers(name));
+    let taken = names.iter().find(is_taken)?;
+    Some(format!(
+        "{taken} is a name of a control plane, where --approve-serving approves it"
+    ))
 }
 
 /// Why a request is not for this node alone; `None` if it is.
@@ -165,12 +173,18 @@ mod tests {
 
     #[test]
     fn no_other_kubelet_gets_a_name_of_the_api_server() {
-        let of_api = || Some(vec![San::Dns("api.lab".into())]);
-        let request = |name| serving::tests::request("w1", None, name);
-        assert_eq!(why_not(&request("w1"), of_api()), None);
-        assert!(why_not(&request("w1"), None).is_some());
-        for name in ["api.lab", "API.lab.", "*.lab"] {
-            assert!(why_not(&request(name), of_api()).is_some(), "{name}");
+        let taken = ["api.lab", "*.apps.lab", "10.96.0.1"].map(|name| San::parse(name).unwrap());
+        let why = |name| why_not(&serving::tests::request("w1", None, name), &taken);
+        assert_eq!([why("w1"), why("IP:10.0.0.2")], [None, None]);
+        for name in [
+            "API.lab",
+            "api.lab.",
+            "*.lab",
+            "a.apps.lab",
+            "IP:10.96.0.1",
+            "IP:::ffff:10.96.0.1",
+        ] {
+            assert!(why(name).is_some(), "{name}");
         }
     }
 

@@ -80,9 +80,15 @@ impl ProcessController<'_> {
             by: self.until(Duration::from_secs(proof.within.into())),
             every: INTERVAL,
         };
-        let all = self.wait(&wait, || match self.silent_nodes()? {
-            silent if silent.is_empty() => Ok(()),
-            silent => Err(GateError::SilentNodes(silent)),
+        let all = self.wait(&wait, || {
+            let leases = self
+                .access()
+                .kube(ANSWER)?
+                .leases_in_pages("kube-node-lease")?;
+            match cluster::silent(&leases, crate::host::clock::system_now()) {
+                silent if silent.is_empty() => Ok(()),
+                silent => Err(GateError::SilentNodes(silent)),
+            }
         });
         let all = all.map_err(|why| why.of(wait.who))?;
         Ok(Converged {
@@ -93,12 +99,6 @@ impl ProcessController<'_> {
             took_ms: millis(watch),
             ..Converged::default()
         })
-    }
-
-    pub(super) fn silent_nodes(&self) -> Result<Vec<String>, GateError> {
-        let kube = self.access().kube(ANSWER)?;
-        let leases = kube.leases("kube-node-lease")?;
-        Ok(cluster::silent(&leases, crate::host::clock::system_now()))
     }
 
     pub(super) fn manifest(&self, consumer: &Consumer) -> Result<PathBuf, ConvergeError> {

@@ -31,7 +31,7 @@ impl ProcessController<'_> {
         let watch = Instant::now();
         let mut done = Converged::default();
         if self.local.get() {
-            let is_dropped_now = |key: &Digest| !self.inventory.former_keys.contains(key);
+            let is_dropped_now = |key: &Digest| !self.inventory.unwanted_keys().contains(key);
             if way == Direction::Forward && former.iter().any(is_dropped_now) {
                 return Err(still_trusted("etcd has no quorum".to_owned()));
             }

@@ -44,9 +44,10 @@ impl ProcessController<'_> {
         }
         let holder = lease.holder.unwrap_or_default();
         let mut seen = format!("the lease {name} is held by {holder}");
-        let silent = consumer
-            .evicts
-            .then(|| self.silent_nodes().unwrap_or_default());
+        let silent = consumer.evicts.then(|| {
+            let leases = kube.leases("kube-node-lease").unwrap_or_default();
+            cluster::silent(&leases, clock::system_now())
+        });
         if let Some(silent) = silent.filter(|silent| !silent.is_empty()) {
             seen.push_str(&format!(
                 "; {} nodes do not report yet ({}), and their pods are evicted in five minutes",

@@ -114,7 +114,7 @@ impl Visit<'_> {
             .free_bytes(&self.target.look.state_dir)
             .map_or_else(|_| "unknown".to_owned(), size);
         let text = format!(
-            "The backup is written to {} ({free} free) before the first change. Choose a place for a second copy. On a stick, it is encrypted with a passphrase. Elsewhere, it has no keys of CAs and tokens, but the administrator's key in clear:",
+            "The backup is written to {} ({free} free) before the first change. Choose a place for a second copy. On a stick, it has all keys, encrypted with a passphrase of 12 or more characters. Elsewhere, it has no keys of CAs and tokens, but the administrator's key in clear:",
             here.display()
         );
         stderr(&format!("\n{}", screens::paragraph(&text)));

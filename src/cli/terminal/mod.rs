@@ -6,10 +6,12 @@ pub mod question;
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd as _;
 use std::sync::OnceLock;
 
 use rustix::fs::{FileType, fstat};
 
+use crate::host::removable::Medium;
 use crate::pki::name::{is_unsafe, visible};
 use crate::report::text::{Paint, Tone};
 
@@ -92,13 +94,13 @@ pub fn document(text: &str) {
     }
 }
 
-/// Whether stdout is a file that others own or may read, as the shell makes it for `> FILE`. Another mode would not close it to a user who has
+/// Whether stdout is a file on a stick, or one that others own or may read, as the shell makes it for `> FILE`. Another mode would not close it to a user who has
 /// already opened it.
 pub fn is_stdout_readable_by_others() -> bool {
     fstat(io::stdout()).is_ok_and(|stat| {
         let is_own = [0, rustix::process::geteuid().as_raw()].contains(&stat.st_uid);
         FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile
-            && (stat.st_mode & 0o044 != 0 || !is_own)
+            && (stat.st_mode & 0o044 != 0 || !is_own || Medium::of(io::stdout().as_fd()).is_some())
     })
 }
 

@@ -54,13 +54,6 @@ impl KubeError {
             _ => None,
         }
     }
-
-    fn is_too_long(&self) -> bool {
-        matches!(
-            self,
-            Self::Https(HttpsError::TooLarge { .. }) | Self::TooLong(_)
-        )
-    }
 }
 
 /// A lease (`coordination.k8s.io/v1`), which names the leader of a component.
@@ -182,7 +175,9 @@ impl Kube {
         let (mut next, mut limit) = (String::new(), PAGE);
         loop {
             let page = self.get(&format!("{path}{join}limit={limit}&continue={next}"));
-            if page.as_ref().is_err_and(KubeError::is_too_long) && limit > 1 {
+            if let Err(KubeError::Https(HttpsError::TooLarge { .. }) | KubeError::TooLong(_)) = page
+                && limit > 1
+            {
                 limit = 1;
                 continue;
             }
@@ -251,29 +246,25 @@ impl Kube {
         }
     }
 
-    /// All leases of a namespace with their names.
+    /// All leases of a namespace with their names, if one answer can hold them.
     pub fn leases(&self, namespace: &str) -> Result<Vec<(String, Lease)>, KubeError> {
         let path = format!("{LEASES}/{}/leases", segment(namespace)?);
-        let named = |item: &Value| {
-            let name = item["metadata"]["name"].as_str().unwrap_or_default();
-            Ok((name.to_owned(), Lease::read(item, &path)?))
-        };
-        let list = match self.get(&path) {
-            // Each node can make its own lease very large.
-            Err(error) if error.is_too_long() => {
-                let mut leases = Vec::new();
-                self.each(&path, &mut |item| leases.push(named(item)))?;
-                return leases.into_iter().collect();
-            },
-            list => list?,
-        };
+        let list = self.get(&path)?;
         let items = list["items"]
             .as_array()
             .ok_or_else(|| KubeError::Malformed {
                 path: path.clone(),
                 why: "it is not a list",
             })?;
-        items.iter().map(named).collect()
+        items.iter().map(|item| Lease::named(item, &path)).collect()
+    }
+
+    /// The same however large they are. Each node chooses the size of its own, and so the time that this takes.
+    pub fn leases_in_pages(&self, namespace: &str) -> Result<Vec<(String, Lease)>, KubeError> {
+        let path = format!("{LEASES}/{}/leases", segment(namespace)?);
+        let mut leases = Vec::new();
+        self.each(&path, &mut |item| leases.push(Lease::named(item, &path)))?;
+        leases.into_iter().collect()
     }
 
     /// Removes the holder of a lease, so that another instance need not wait until the lease expires. Returns `false` if the
@@ -429,6 +420,11 @@ fn empty_managed_fields(json: &mut [u8]) {
 }
 
 impl Lease {
+    fn named(object: &Value, path: &str) -> Result<(String, Self), KubeError> {
+        let name = object["metadata"]["name"].as_str().unwrap_or_default();
+        Ok((name.to_owned(), Self::read(object, path)?))
+    }
+
     fn read(object: &Value, path: &str) -> Result<Self, KubeError> {
         let malformed = |why| KubeError::Malformed {
             path: path.to_owned(),

@@ -182,7 +182,7 @@ fn very_large_leases_keep_no_list_from_being_read() {
         let page = json!({ "items": [lease], "metadata": { "continue": next } });
         (200, page.to_string())
     });
-    let leases = fake.kube.leases("kube-node-lease").unwrap();
+    let leases = fake.kube.leases_in_pages("kube-node-lease").unwrap();
     let holders = leases
         .into_iter()
         .map(|(_, lease)| lease.holder.unwrap().len());

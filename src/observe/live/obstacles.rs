@@ -23,8 +23,9 @@ use crate::pki::name::{quoted, quoted_path};
 const MIN_FREE: u64 = 32 << 20;
 /// How many new files a run makes at least, with its backup and its undo data.
 const MIN_FILES: u64 = 500;
-/// Nothing says who holds a port without listening. The kernel can keep it for a minute after the program has ended.
-const END_PROGRAMS: &str = "end the programs of ordinary users (uid 1000 and above), and wait a minute: ps -eo uid,pid,comm | cat -v";
+/// Nothing says who holds a port without listening. By the real uid: a program that changes its user can inherit a socket.
+const END_PROGRAMS: &str =
+    "end the programs of ordinary users (1000 and above): ps -eo ruid,pid,comm | cat -v";
 /// Timers of other tools that renew certificates: kubespray's, DKP's, and common hand-made ones.
 const RENEWAL_TIMERS: [&str; 4] = [
     "k8s-certs-renew",
@@ -325,7 +326,7 @@ fn held(owner: &str, number: u16) -> Option<Obstacle> {
         kind: ObstacleKind::Port,
         subject: owner.to_owned(),
         text: format!("a program holds port {number} without listening, so {owner} cannot start"),
-        hint: END_PROGRAMS.to_owned(),
+        hint: format!("{END_PROGRAMS}; close the connections that they left: ss -K 'sport = :{number}' | cat -v; then wait a minute"),
     })
 }
 

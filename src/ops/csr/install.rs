@@ -210,7 +210,7 @@ fn given(
     if in_place.is_some_and(|old| certs.iter().any(|cert| cert.is_signed_again(old))) {
         return refuse(
             "is the installed certificate with another signature",
-            "have the request signed again",
+            "have the request signed again: `csr sign` needs --again for that",
         );
     }
     let authority = inventory.authority(&entry.signer);

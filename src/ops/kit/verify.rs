@@ -175,7 +175,10 @@ fn added(directory: &Path, name: &str) -> Option<Fault> {
         None if name.eq_ignore_ascii_case("ansible.cfg") => {
             "was added, and can make Ansible run any program"
         },
-        _ if name.trim_end_matches('/').eq_ignore_ascii_case(".git") => {
+        // git also takes a directory with `HEAD` for a repository.
+        _ if [".git", "head"]
+            .contains(&name.trim_end_matches('/').to_ascii_lowercase().as_str()) =>
+        {
             "was added, and can make git, and prompts of shells, run any program"
         },
         // macOS leaves hidden files in every directory.

@@ -315,7 +315,9 @@ impl Objection {
             Self::Names(_) | Self::Usages(_) => {
                 "have it signed with the extensions of the request: rescue-kit explain RK0801"
             },
-            _ => "have the request signed again, with all that it requests",
+            _ => {
+                "have the request signed again, with all that it requests: `csr sign` needs --again for that"
+            },
         }
     }
 }

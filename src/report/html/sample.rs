@@ -188,6 +188,7 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
         objects: BTreeMap::new(),
         owner: None,
         former_keys: Vec::new(),
+        withdrawn_keys: Vec::new(),
         authorities: vec![AuthorityState {
             new_key: None,
             may_be_planted: false,

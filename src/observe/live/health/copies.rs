@@ -73,7 +73,7 @@ pub(crate) struct Copy {
 
 /// Reports the copies as checks. A copy that lacks only the new CA is no failure: a rotation is in progress.
 pub(crate) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
-    let (copies, complete) = all(access, kube, &access.inventory.former_keys);
+    let (copies, complete) = all(access, kube, &access.inventory.unwanted_keys());
     health.extend(copies.iter().map(check));
     if let Err(error) = complete {
         let why = with_causes(&error);

@@ -124,7 +124,7 @@ fn alarm(kind: &str) -> Obstacle {
     let hint = if kind == "NOSPACE" {
         "etcdctl defrag; etcdctl alarm disarm; or raise --quota-backend-bytes in its manifest"
     } else {
-        "restore this member from a snapshot: etcdutl snapshot restore"
+        "confirm it: etcdctl alarm list; then restore this member from a snapshot: etcdutl snapshot restore"
     };
     Obstacle {
         kind: ObstacleKind::Etcd,

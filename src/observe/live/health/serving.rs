@@ -68,7 +68,7 @@ impl<'a> Kubelet<'a> {
     /// Reports the newest waiting request of each node.
     fn checks(&self, listed: &Value) -> Vec<Check> {
         let mut items: Vec<&Value> = listed["items"].as_array().into_iter().flatten().collect();
-        items.sort_by_key(|item| created(item));
+        items.sort_by_key(|item| (created(item), name(item)));
         let own = items.iter().rfind(|item| self.waits_for(item)).map(|item| {
             let name = name(item);
             let why = format!("{name}, for the kubelet's serving certificate, waits for approval");
@@ -159,8 +159,10 @@ pub(crate) fn shown_names(request: &Value) -> Result<Vec<San>, String> {
     let node = waiting_node(request).ok_or("no kubelet waits for it")?;
     let names = names(request, node)?;
     let is_plain = |san: &San| match san {
-        San::Dns(name) => is_object_name(name),
-        other => matches!(other, San::Ip(_)),
+        San::Dns(name) => !name.contains('*') && San::parse(name).as_ref() == Some(san),
+        // Kubernetes would write `::ffff:10.96.0.1` as `10.96.0.1`.
+        San::Ip(address) => address.to_canonical() == *address,
+        _ => false,
     };
     if names.len() > MOST_NAMES || !names.iter().all(is_plain) {
         return Err("it has other names than a kubelet asks for".to_owned());
@@ -168,16 +170,27 @@ pub(crate) fn shown_names(request: &Value) -> Result<Vec<San>, String> {
     Ok(names)
 }
 
-/// The request for a serving certificate with this uid. A worker can have his request deleted and make another one under the same name, but
-/// the API server chooses each uid, and never changes what a request asks for.
+/// The request for a serving certificate with this uid, if it is the newest that its node waits for: no other one is shown. A worker can give
+/// the name of a request to another one, but the API server chooses each uid, and never changes what a request asks for.
 pub(crate) fn with_uid(kube: &Kube, wanted: &str) -> Result<Option<Value>, KubeError> {
-    let mut found = None;
+    let (mut found, mut newest) = (None, BTreeMap::new());
     kube.each(&format!("{REQUESTS}?{SERVING}"), &mut |item| {
+        if let Some(node) = waiting_node(item) {
+            let place = (created(item).map(str::to_owned), name(item).to_owned());
+            let known = newest
+                .entry(node.to_owned())
+                .or_insert_with(|| place.clone());
+            *known = place.max(known.clone());
+        }
         if uid(item) == wanted {
             found = Some(item.clone());
         }
     })?;
-    Ok(found)
+    let is_newest = |item: &Value| {
+        let known = waiting_node(item).and_then(|node| newest.get(node));
+        known.is_some_and(|(_, newest)| newest == name(item))
+    };
+    Ok(found.filter(is_newest))
 }
 
 fn uid(request: &Value) -> &str {
@@ -186,14 +199,19 @@ fn uid(request: &Value) -> &str {
 
 /// Shows the names itself: `kubectl describe` prints the line ends in them, so a request can look like another one there.
 fn of_others(waiting: &BTreeMap<&str, &Value>) -> Option<Check> {
-    let shown = waiting
+    let mut read: Vec<_> = waiting
         .iter()
+        .map(|(node, request)| (node, uid(request), shown_names(request)))
+        .collect();
+    read.sort_by_key(|(_, _, names)| names.is_err());
+    let shown = read
+        .into_iter()
         .take(MOST_SHOWN)
-        .map(|(node, request)| match shown_names(request) {
+        .map(|(node, uid, names)| match names {
             Ok(names) => {
                 let names: Vec<String> = names.iter().map(San::to_string).collect();
                 // The uid comes last, so a text that is cut has none without all its names.
-                format!("{node} for {}: {}", names.join(", "), uid(request))
+                format!("{node} for {} with the uid {uid}", names.join(", "))
             },
             Err(_) => format!("one of {} that no kubelet would make", word(node)),
         });
@@ -203,7 +221,7 @@ fn of_others(waiting: &BTreeMap<&str, &Value>) -> Option<Check> {
         shown.collect::<Vec<String>>().join("; ")
     );
     // No ready command: a node can ask for the name or the address of another one.
-    let hint = "only if all names and addresses of a request are that node's own: rescue-kit run --approve-request <UID>";
+    let hint = "only if all names and addresses of a request are that node's own by your inventory, not by what kubectl shows: rescue-kit run --approve-request <UID>";
     let check = Check::new(CheckKind::Approval, "other nodes", Some(why)).with_hint(hint);
     (!waiting.is_empty()).then_some(check)
 }
@@ -240,7 +258,12 @@ pub(crate) mod tests {
 
     pub(crate) fn request(node: &str, credential: Option<&str>, name: &str) -> Value {
         let user = format!("system:node:{node}");
-        let text = text("system:node:w1", "system:nodes", &[San::Dns(name.into())]);
+        let san = name.strip_prefix("IP:").and_then(San::parse);
+        let text = text(
+            "system:node:w1",
+            "system:nodes",
+            &[san.unwrap_or_else(|| San::Dns(name.into()))],
+        );
         json!({
             "metadata": { "name": "csr-1", "uid": "uid-1" },
             "spec": { "username": user, "request": STANDARD.encode(text), "extra": { CREDENTIAL: [credential] } },
@@ -268,8 +291,10 @@ pub(crate) mod tests {
 
     #[test]
     fn a_request_of_another_node_is_shown_with_plain_names_or_not_at_all() {
-        assert!(said("w1", None, "w1.lab").ends_with("(w1 for w1.lab: uid-1)"));
-        assert!(!said("w1", None, "w1\nw2").contains("uid-1"));
+        assert!(said("w1", None, "w1.lab").ends_with("(w1 for w1.lab with the uid uid-1)"));
+        for name in ["w1\nw2", "UID:1", "DNS:w1", "*.lab", "10.0.0.1", "w1."] {
+            assert!(!said("w1", None, name).contains("uid-1"), "{name}");
+        }
         assert!(!said("w2", None, "w2").contains("uid-1"));
         for node in ["w1 approve it", &"w".repeat(254)] {
             assert_eq!(said(node, None, "w1"), "");
