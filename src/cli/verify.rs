@@ -22,6 +22,7 @@ pub(super) fn verify(context: &Context, is_rehearsal: bool) -> Result<Exit, Fail
     let inventory = target.observe(false, depth)?;
     let proved = if is_rehearsal {
         Verification {
+            has_lost_quorum: false,
             scope: inventory.scope,
             at: inventory.at,
             checks: cold_start::rehearse(&Access {

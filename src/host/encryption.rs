@@ -42,6 +42,10 @@ pub enum EncryptionError {
     WrongKey,
     #[error("the passphrase is wrong")]
     WrongPassphrase,
+    #[error(
+        "trying its passphrase would take too long on this machine; `age -d` on a faster one can decrypt it"
+    )]
+    TooSlow,
     #[error("it is damaged")]
     Damaged(#[source] io::Error),
     #[error("it is not a file of age, or its header is damaged")]
@@ -146,6 +150,7 @@ impl Keys {
         encrypted.decrypt(keys).map_err(|error| match error {
             DecryptError::Io(source) => EncryptionError::Damaged(source),
             DecryptError::InvalidMac | DecryptError::InvalidHeader => EncryptionError::Header,
+            DecryptError::ExcessiveWork { .. } => EncryptionError::TooSlow,
             _ if is_passphrase => EncryptionError::WrongPassphrase,
             _ => EncryptionError::WrongKey,
         })

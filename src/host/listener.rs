@@ -17,7 +17,7 @@ use crate::pki::name::printable;
 const LISTEN: &str = "0A";
 
 /// How long to read a table of sockets, and to search for the process: any user can have thousands, each with as many open files.
-const SEARCH: Duration = Duration::from_secs(1);
+pub const SEARCH: Duration = Duration::from_secs(1);
 
 /// The ports that `bindresvport(3)` gives to clients.
 const RESERVED: std::ops::Range<u16> = 600..1024;

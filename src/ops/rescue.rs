@@ -640,16 +640,14 @@ fn conclude(
     };
     (options.tell)(Event::Working("verifying the node"));
     let depth = context.actor.map_or(Depth::Proof, ProcessController::depth);
-    let seen = verify_node(target, &run, depth).map_err(|error| no_audit(name, error))?;
+    let silent = context
+        .actor
+        .map_or_else(Vec::new, ProcessController::silent_members);
+    let seen = verify_node(target, &run, depth, &silent).map_err(|error| no_audit(name, error))?;
     // A restored or rolled-back file may have expired: that was asked for.
     let is_rescue = end == RunEnd::Done && run.plan.purpose == plan::Purpose::Rescue;
     let task = is_rescue.then_some(&run.plan);
-    let silent = context.actor.map(ProcessController::silent_members);
-    let verdict = judge(&seen.verification, &seen.after, &target.profile, task).with_lost_quorum(
-        &baseline(&run),
-        &silent.unwrap_or_default(),
-        &seen.verification.checks,
-    );
+    let verdict = judge(&seen.verification, &seen.after, &target.profile, task);
     if is_rescue && !verdict.achieved {
         return Err(reject(target, run, name, &seen, &verdict, options, context));
     }
@@ -729,7 +727,7 @@ fn reject(
 /// Writes the audit report of a run that failed and was rolled back. What failed the run, such as a full disk, may prevent this, too;
 /// `audit pack` writes the report later.
 fn report_rollback(target: &Target, run: &Run, name: &str, options: &RunOptions) {
-    if verify_node(target, run, Depth::Proof).is_ok() {
+    if verify_node(target, run, Depth::Proof, &[]).is_ok() {
         let written = write_audit(target, run, name, options);
         written.map(drop).unwrap_or_default();
     }
@@ -864,20 +862,27 @@ fn is_healthy_again(target: &Target, baseline: &[Check], timeout: Duration) -> b
     }
     let deadline = Instant::now() + timeout;
     let healthy = clock::wait_for(deadline, Duration::from_millis(500), || {
-        let now = target.observe(false, Depth::Running).ok()?;
-        let live = now.live.as_ref()?;
-        let passes = |wanted: &Check| live.health.iter().any(|check| check == wanted);
-        baseline.iter().all(passes).then_some(())
+        // Only the slower look sees whether a user answers in the place of a component.
+        let passes = |depth| {
+            let live = target.observe(false, depth).ok().and_then(|now| now.live);
+            live.is_some_and(|live| baseline.iter().all(|check| live.health.contains(check)))
+        };
+        (passes(Depth::Running) && passes(Depth::Proof)).then_some(())
     });
     healthy.is_some()
 }
 
 /// Observes and verifies the node and saves both results. Without an etcd quorum, only this node is judged.
-fn verify_node(target: &Target, run: &Run, depth: Depth) -> Result<Seen, StoreError> {
+fn verify_node(
+    target: &Target,
+    run: &Run,
+    depth: Depth,
+    silent: &[String],
+) -> Result<Seen, StoreError> {
     let after = target.observe(false, depth)?;
     let verification = verify::verify(&after);
     let verification = match depth {
-        Depth::Local => verification.local(),
+        Depth::Local => verification.local().since(&baseline(run), silent),
         _ => verification,
     };
     run.dir

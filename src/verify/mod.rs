@@ -7,6 +7,7 @@ pub mod verdict;
 use serde::{Deserialize, Serialize};
 
 use crate::diagnose::defect::{self, Defect, RenewBefore};
+use crate::diagnose::quorum;
 use crate::node::inventory::{CredentialState, Inventory, Placement, Scope};
 use crate::node::live_state::{self, CheckKind, Port, Running};
 pub use crate::node::live_state::{Check, Outcome};
@@ -22,6 +23,9 @@ pub struct Verification {
     pub at: Utc,
     /// In the profile's order.
     pub checks: Vec<Check>,
+    /// Whether etcd lost its quorum during a run. The checks that need it are then not excused: the next node must not begin.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_lost_quorum: bool,
 }
 
 impl Verification {
@@ -48,6 +52,23 @@ impl Verification {
                 check.outcome = Outcome::Unchecked(format!("waits for a quorum of etcd: {why}"));
             }
         }
+        self
+    }
+
+    /// For the end of a run that checked only this node: notes whether etcd had a quorum `before` it, or has lost a member since. `silent`
+    /// names the members that did not answer at some time between.
+    #[must_use]
+    pub fn since(mut self, before: &[Check], silent: &[String]) -> Self {
+        let is_member = |check: &&Check| check.kind == CheckKind::Member;
+        let mut answered = before.iter().filter(is_member).filter(|one| one.passed());
+        // This node's member has no such check.
+        let members = self.checks.iter().filter(is_member).count() + 1;
+        let had_quorum = quorum::is_healthy(before)
+            || quorum::is_reached_by_api(before)
+            || 2 * answered.clone().count() > members;
+        let is_lost =
+            |member: &Check| silent.contains(&member.subject) || !self.checks.contains(member);
+        self.has_lost_quorum = had_quorum || answered.any(is_lost);
         self
     }
 }
@@ -91,6 +112,7 @@ pub fn verify(inventory: &Inventory) -> Verification {
         scope: inventory.scope,
         at: inventory.at,
         checks,
+        has_lost_quorum: false,
     }
 }
 

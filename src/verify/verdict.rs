@@ -8,7 +8,6 @@ use serde::Serialize;
 
 use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{self, Code, Finding, Severity};
-use crate::diagnose::quorum;
 use crate::diagnose::remedy::Remedy;
 use crate::node::facts::UNUSABLE;
 use crate::node::inventory::{AuthorityState, Inventory, Scope};
@@ -37,43 +36,6 @@ pub struct Verdict {
     pub achieved: bool,
     /// The first cause comes first.
     pub reasons: Vec<Reason>,
-}
-
-impl Verdict {
-    /// Adds that etcd has no quorum, if it had one `before` the run, or has lost a member since. The checks that need it are then no longer
-    /// excused: the next node must not begin. `silent` names the members that did not answer at some time between.
-    #[must_use]
-    pub fn with_lost_quorum(
-        mut self,
-        before: &[Check],
-        silent: &[String],
-        after: &[Check],
-    ) -> Self {
-        let is_member = |check: &&Check| check.kind == CheckKind::Member;
-        let answered = before.iter().filter(is_member).filter(|one| one.passed());
-        let is_lost = |member: &Check| silent.contains(&member.subject) || !after.contains(member);
-        let has_lost_member = answered.clone().any(is_lost);
-        // This node's member has no such check.
-        let members = after.iter().filter(is_member).count() + 1;
-        let had_quorum = quorum::is_healthy(before)
-            || quorum::is_reached_by_api(before)
-            || 2 * answered.count() > members;
-        if self.scope != Scope::Local || !(had_quorum || has_lost_member) {
-            return self;
-        }
-        self.reasons.push(Reason {
-            concern: Concern::Node,
-            subject: "etcd".to_owned(),
-            text: "etcd has no quorum: members that answered before the run went silent during it".to_owned(),
-            remedy: "look at the other members, and at who fills their ports: ss -tnp | cat -v; then: rescue-kit verify".into(),
-        });
-        self.reasons.sort_by_key(|reason| reason.concern);
-        Self {
-            word: Word::DoesNotWork,
-            achieved: false,
-            ..self
-        }
-    }
 }
 
 /// Why a node does not work, or what is left on one that does.
@@ -125,6 +87,7 @@ pub fn judge(
     if verification.scope == Scope::Local {
         reasons.extend(judge.taken_ports());
     }
+    reasons.extend(verification.has_lost_quorum.then(lost_quorum));
     reasons.extend(judge.remarks());
     reasons.extend(judge.manifests());
     reasons.extend(judge.inputs());
@@ -149,12 +112,21 @@ pub fn judge(
     Verdict {
         achieved: match worst {
             Some(Concern::Task) => false,
-            Some(Concern::Node) => judge.is_left_out(verification),
+            Some(Concern::Node) => !verification.has_lost_quorum && judge.is_left_out(verification),
             _ => true,
         },
         word,
         scope: verification.scope,
         reasons,
+    }
+}
+
+fn lost_quorum() -> Reason {
+    Reason {
+        concern: Concern::Node,
+        subject: "etcd".to_owned(),
+        text: "etcd has no quorum: members that answered before the run went silent during it".to_owned(),
+        remedy: "look at the other members, and at who fills their ports: ss -tnp | cat -v; then: rescue-kit verify".into(),
     }
 }
 

@@ -131,7 +131,8 @@ fn a_passphrase_from_a_pipe_also_encrypts_the_second_copy() {
         refused 'was not open' backup create --to stick --encrypt-to passphrase --passphrase-file /dev/fd/3 3<&-
         piped backup create --to . --encrypt-to passphrase; rm "$pki/sa.pub"
         piped backup restore backup-* --sha256 "$(cat backup-* | sha256sum | cut -c -64)" --backup-to stick --encrypt-to passphrase --yes
-        piped backup verify stick/backup-*"#;
+        piped backup verify stick/backup-*
+        sed -i '2s/ [0-9]*$/ 40/' stick/backup-*; piped backup verify stick/backup-* 2>&1 | tr -s ' \n' ' ' | grep 'would take too long'"#;
     with_stick("ext4", script);
 }
 
@@ -738,5 +739,13 @@ fn the_bar_of_progress_prints_no_escape_sequence_of_a_name() {
     let script = r#"name=$(printf '%s/\033]52;x' "$pki"); echo a >"$name"; rk backup create; rm "$name"
         python3 -c 'import pty, sys; pty.spawn(sys.argv[1:])' env TERM=xterm "$binary" backup restore root/var/lib/rescue-kit/backups/* --yes >said
         [ -e "$name" ]; grep -q 'replaced .*52;x' said; ! grep "$(printf '\033]52')" said"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_password_in_the_address_of_a_server_gets_into_no_audit() {
+    let script = r#"sed -i 's|server: https://|&jane:hunter2@|' "$pki/../admin.conf"; rk run --all --yes >said
+        rk kubeconfig list --output json >>said; tar -xzOf root/var/lib/rescue-kit/runs/*/audit.tar.gz >>said
+        grep -q hunter2 "$pki/../admin.conf"; ! grep hunter2 said"#;
     with_stick("ext4", script);
 }

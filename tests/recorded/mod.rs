@@ -181,17 +181,29 @@ fn a_quorum_that_is_lost_during_a_run_is_no_success() {
     let local = verify::verify(&after).local();
     for (name, achieved) in [("live-due", false), ("live-etcd-expired", true)] {
         let before = recorded(name).live.unwrap().health;
-        let verdict = judge(&local, &after, &profile(&after), None);
-        let verdict = verdict.with_lost_quorum(&before, &[], &local.checks);
+        let verdict = judge(
+            &local.clone().since(&before, &[]),
+            &after,
+            &profile(&after),
+            None,
+        );
         assert_eq!(verdict.achieved, achieved, "{name}: {verdict:?}");
     }
     let both = ["cp2", "cp3"].map(|name| Check::new(CheckKind::Member, name, None));
     let one = &both[..1];
     let of_api = [Check::new(CheckKind::Readyz, "kube-apiserver etcd", None)];
     let achieves = |before: &[Check], silent: &str, now: &[Check]| {
-        let verdict = judge(&local, &after, &profile(&after), None);
-        let silent = [silent.to_owned()];
-        verdict.with_lost_quorum(before, &silent, now).achieved
+        let mut seen = local.clone();
+        seen.checks = now.to_vec();
+        // The audit judges by what the run has saved.
+        let saved = serde_json::to_vec(&seen.since(before, &[silent.to_owned()])).unwrap();
+        judge(
+            &serde_json::from_slice(&saved).unwrap(),
+            &after,
+            &profile(&after),
+            None,
+        )
+        .achieved
     };
     assert!(achieves(one, "cp3", one));
     assert!(!achieves(one, "cp2", one));

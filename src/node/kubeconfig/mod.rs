@@ -173,7 +173,9 @@ impl Kubeconfig {
             return Err(KubeconfigError::Insecure);
         }
         Ok(Self {
-            server: name_in(&root, to, "server"),
+            server: name_in(&root, to, "server")
+                .as_deref()
+                .map(without_password),
             ca,
             cert: material(&root, by, "client-certificate")?,
             key: material(&root, by, "client-key")?,
@@ -479,6 +481,14 @@ fn material(root: &Node, map: &Node, base: &str) -> Result<Material, KubeconfigE
     Ok(file.map_or(Material::Absent, |text| {
         Material::File(PathBuf::from(text.as_str()))
     }))
+}
+
+/// A URL without `user:password@`: plans and audits repeat it.
+fn without_password(url: &str) -> String {
+    let start = url.find("://").map_or(0, |at| at + "://".len());
+    let authority = url[start..].split('/').next().unwrap_or_default();
+    let host = authority.rfind('@').map_or(start, |at| start + at + 1);
+    format!("{}{}", &url[..start], &url[host..])
 }
 
 #[cfg(test)]

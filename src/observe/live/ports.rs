@@ -1,7 +1,7 @@
 //! Reads the certificate that each port serves, from all ports in parallel.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::host::fs::rights::FIRST_USER;
 use crate::host::listener;
@@ -76,10 +76,11 @@ pub(crate) fn is_own(access: &Access, consumer: &Consumer, at: SocketAddr) -> bo
 
 /// Whether the system, or this user, listens at an address.
 fn is_opened_by(at: SocketAddr, user: impl FnOnce() -> Option<u32>) -> bool {
+    let asked = Instant::now();
     match listener::opened_by(at) {
         Some(uid) => uid < FIRST_USER || user() == Some(uid),
-        // The table of sockets was not read in time, or the server has gone.
-        None => listener::is_held(at),
+        // The server no longer listens, unless the table of sockets was not read in time.
+        None => asked.elapsed() >= listener::SEARCH && listener::is_held(at),
     }
 }
 

@@ -76,6 +76,7 @@ impl Sample {
             check(CheckKind::Served, served),
         ];
         let verification = Verification {
+            has_lost_quorum: false,
             scope: Scope::Files,
             at: now(),
             checks,
