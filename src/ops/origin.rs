@@ -200,9 +200,12 @@ pub fn kept_certificate<'a>(
     policy: &Policy,
 ) -> Option<&'a Cert> {
     let old = authority.cert()?;
+    let is_due = |before| defect::validity(old, inventory.at, before).is_some();
+    let is_renewed = policy.renewal != Renewal::None
+        && (is_due(policy.renew_before) || is_due(RenewBefore::USUAL));
     let stays = match policy.given.get(&authority.id) {
         Some(given) => given.is_changeable && given.chain.first() == Some(old),
-        None => policy.renewal == Renewal::None && policy.has_changeable_authorities(inventory),
+        None => !is_renewed && policy.has_changeable_authorities(inventory),
     };
     (stays && policy.selects(&authority.id)).then_some(old)
 }

@@ -579,6 +579,7 @@ fn a_due_ca_that_the_stick_does_not_renew_is_named_unless_it_is_left_out() {
         mv stick/cas/ca.crt .
         refused 'CA ca is missing, and the installed one is due' run --ca-from stick/cas --only ca --yes
         rk run --ca-from stick/cas --only ca --ca renew --check >said 2>&1; if grep 'no new certificate' said; then exit 1; fi
+        env -u RESCUE_KIT_NOW "$binary" plan --ca-from stick/cas --only ca --ca renew 2>&1 | grep 'no new certificate of CA ca'
         mv ca.crt stick/cas; rk run --ca-from stick/cas --only ca --yes
         cmp "$pki/ca.crt" first/etc/kubernetes/pki/ca.crt"#;
     with_stick("ext4", script);

@@ -150,7 +150,8 @@ fn waiting_node(request: &Value) -> Option<&str> {
         .as_str()?
         .strip_prefix("system:node:")?;
     // The API takes any name, also one that kubectl would read as a flag, and Kubernetes signs for any user.
-    let is_plain = is_id(name(request)) && !name(request).starts_with('-') && is_object_name(node);
+    let is_node = is_object_name(node) && !node.contains([':', '_']);
+    let is_plain = is_id(name(request)) && !name(request).starts_with('-') && is_node;
     (decided.is_none_or(Vec::is_empty) && is_plain).then_some(node)
 }
 
@@ -296,7 +297,7 @@ pub(crate) mod tests {
             assert!(!said("w1", None, name).contains("uid-1"), "{name}");
         }
         assert!(!said("w2", None, "w2").contains("uid-1"));
-        for node in ["w1 approve it", &"w".repeat(254)] {
+        for node in ["w1 approve it", "UID:1", "w_1", &"w".repeat(254)] {
             assert_eq!(said(node, None, "w1"), "");
         }
     }
