@@ -137,6 +137,18 @@ fn damaged_missing_and_additional_files_are_listed() {
 }
 
 #[test]
+fn a_huge_file_in_a_kit_is_not_read() {
+    let bench = Bench::new();
+    let kit = bench.signed("kit");
+    let file = fs::File::create(kit.join("rescue-kit.md")).unwrap();
+    file.set_len(1 << 40).unwrap();
+    bench
+        .verify("kit", &[])
+        .exits(3)
+        .prints("rescue-kit.md was not read");
+}
+
+#[test]
 fn only_signer_proves_the_origin_of_a_kit() {
     let bench = Bench::new();
     let kit = bench.signed("kit");

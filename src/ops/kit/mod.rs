@@ -8,7 +8,6 @@ mod contents;
 mod list;
 pub mod verify;
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -195,13 +194,10 @@ fn claim(dir: &RunDir, former: ExistingKit) -> Result<Option<Vec<String>>, KitEr
         Some(list) => {
             // The list may come from anyone, and other files may have these names by now.
             let rights = Disk::open(Path::new("/"))?.rights_in(&dir.path())?;
-            let read = |name: &str| {
-                let mut file = dir.open(name).ok()??.take(verify::LIMIT);
-                Digest::read(&mut file).ok()
-            };
-            let is_its = |(digest, name): &(Digest, String)| {
-                let is = rights.act(|| read(name));
-                is.is_ok_and(|is| is == Some(*digest))
+            let mut left = verify::LIMIT;
+            let is_its = |line: &(Digest, String)| {
+                let fault = rights.act(|| verify::fault(dir, Some(line), &mut left));
+                matches!(fault, Ok(None))
             };
             let own = list.lines.into_iter().flatten().filter(is_its);
             Ok(Some(own.map(|(_, name)| name).collect()))

@@ -12,7 +12,7 @@ use crate::ops::kit::{BINARY, File, KitError, SUMS, UNFINISHED};
 use crate::pki::digest::Digest;
 use crate::pki::file_signature;
 
-/// The largest file of a kit, in bytes.
+/// How many bytes are read of all files of a kit: a forged list can name thousands of huge files.
 pub(super) const LIMIT: u64 = 512 << 20;
 
 #[derive(Clone, Debug, Serialize)]
@@ -52,7 +52,7 @@ pub struct Compared {
 pub fn compare(directory: &Path) -> Result<Compared, KitError> {
     let dir = RunDir::on_host(directory)?;
     let list = List::of(&dir)?.ok_or_else(|| KitError::NoKit(directory.to_path_buf()))?;
-    let mut left = 2 * LIMIT;
+    let mut left = LIMIT;
     let faults = list
         .lines
         .iter()
@@ -112,9 +112,12 @@ pub fn verify(
     Ok(verified)
 }
 
-/// Returns the defect of the file in one line of the list. `left` is how many bytes may still be read: a forged list can name thousands of
-/// huge files.
-fn fault(dir: &RunDir, line: Option<&(Digest, String)>, left: &mut u64) -> Option<Fault> {
+/// Returns the defect of the file in one line of the list. `left` is how many bytes may still be read.
+pub(super) fn fault(
+    dir: &RunDir,
+    line: Option<&(Digest, String)>,
+    left: &mut u64,
+) -> Option<Fault> {
     let of = |name: &str, what: String| {
         Some(Fault {
             name: name.to_owned(),
@@ -127,14 +130,18 @@ fn fault(dir: &RunDir, line: Option<&(Digest, String)>, left: &mut u64) -> Optio
     let read = dir.open(name).map(|file| {
         file.map(|file| {
             let size = file.metadata().map_or(0, |meta| meta.len());
-            let fits = size <= LIMIT.min(*left);
+            let fits = size <= *left;
             *left -= if fits { size } else { 0 };
-            let digest = fits.then(|| Digest::read(&mut file.take(size)).ok());
-            (digest.flatten(), size)
+            (fits.then(|| Digest::read(&mut file.take(size)).ok()), size)
         })
     });
     match read {
-        Ok(Some((Some(is), _))) if is == *digest => None,
+        Ok(Some((Some(Some(is)), _))) if is == *digest => None,
+        Ok(Some((None, size))) => {
+            let why =
+                format!("was not read: with its {size} bytes, the files are too large for a kit");
+            of(name, why)
+        },
         Ok(Some((_, size))) => {
             let why = format!("does not match its checksum; it has {size} bytes");
             of(name, why)
