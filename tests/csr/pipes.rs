@@ -77,6 +77,14 @@ fn nothing_due_passes_through_the_pipe() {
     install(&Node::real("p256", "fresh"), &signed.stdout, &[]).exits(0);
 }
 
+#[test]
+fn a_text_that_was_emptied_on_its_way_does_not_hide_the_requests() {
+    let node = worker("p256", "fresh");
+    let empty = requests(&node, &[]);
+    requests(&node, &["--all"]);
+    install(&node, &empty, &[]).says("not signed yet: kubelet-client");
+}
+
 /// The text of a dead worker; its node name is `cp1`, as that of the tree.
 fn dead() -> (Node, Value) {
     let node = worker("p256", "expired");

@@ -212,16 +212,16 @@ fn install(
         (folder, Files::open(folder)?)
     };
     let answers = install::answers(&target, (name, &files), only)?;
-    if answers.given.is_empty() && also == AlsoRenew::Nothing {
-        let inventory = target.observe(false, Depth::Running)?;
-        return Ok(nothing(context, &target, &inventory, !only.is_empty()));
-    }
     if !answers.waiting.is_empty() && !context.global.quiet {
         stderr(&labelled(
             "not signed yet:",
             "not signed yet:",
             &answers.waiting.join(", "),
         ));
+    }
+    if answers.given.is_empty() && also == AlsoRenew::Nothing {
+        let inventory = target.observe(false, Depth::Running)?;
+        return Ok(nothing(context, &target, &inventory, !only.is_empty()));
     }
     let wanted = match also {
         AlsoRenew::Due => Policy {
