@@ -302,7 +302,7 @@ fn saved_answers_give_the_same_plan_without_questions() {
     assert_eq!(terminal.exit(), 4);
     let text = std::fs::read_to_string(&file).unwrap();
     let expected = format!(
-        "# Answers for: rescue-kit run --answers FILE --yes\nroot = \"{}\"\nsan = [\"10.9.9.9\"]\noperator = \"A. Operator\"\nticket = \"CHG-1\"\n",
+        "# Answers for a rescue with rescue-kit\nroot = \"{}\"\nsan = [\"10.9.9.9\"]\noperator = \"A. Operator\"\nticket = \"CHG-1\"\n",
         node.root.display()
     );
     assert_eq!(text, expected);

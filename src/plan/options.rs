@@ -5,7 +5,7 @@ use crate::diagnose::finding::{Code, Finding};
 use crate::node::inventory::{AuthorityState, Inventory};
 use crate::node::location::Observed;
 use crate::node::profile::Profile;
-use crate::pki::name::{quoted, visible};
+use crate::pki::name::quoted;
 use crate::plan::step::ProcessAction;
 use crate::plan::{self, Plan, Policy, Renewal};
 
@@ -314,7 +314,7 @@ impl Answers {
     pub fn to_toml(&self) -> String {
         let mut flags = self.flags();
         flags.retain(|(flag, value)| is_answer(flag, value));
-        let mut text = format!("# Answers for: {}\n", visible(&self.command_with("FILE")));
+        let mut text = "# Answers for a rescue with rescue-kit\n".to_owned();
         for (flag, value) in flags {
             let value = match (flag.as_str(), value.as_str()) {
                 (_, "") => "true".to_owned(),

@@ -8,6 +8,7 @@ use crate::cli::error::Failure;
 use crate::cli::execution::{self, silence};
 use crate::cli::exit::Exit;
 use crate::cli::guided::{Ready, Visit};
+use crate::cli::patterns;
 use crate::cli::terminal::question::Reply;
 use crate::cli::terminal::stderr;
 use crate::host::fs::RunDir;
@@ -151,7 +152,7 @@ impl Visit<'_> {
                 },
             },
         };
-        let is_foreign = |to: &String| !matches!(config::foreign(Path::new(to)), Ok(None));
+        let is_foreign = |to: &String| patterns::is_foreign(Path::new(to));
         answers.has_passphrase = answers.backup_to.as_ref().is_some_and(is_foreign)
             && context::variable("ENCRYPT_TO").is_none();
         Ok(Step::Answered)
