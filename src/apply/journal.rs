@@ -189,6 +189,9 @@ pub struct Converged {
     /// Whether only this node was checked, because etcd has no quorum.
     #[serde(default, skip_serializing_if = "is_false")]
     pub local: bool,
+    /// Whether the operator named a request that was not approved.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub refused: bool,
     /// The duration in milliseconds.
     pub took_ms: u64,
 }
@@ -403,7 +406,7 @@ fn back(plan: &Plan, log: &[Record]) -> NextStep {
 
 /// Whether the step adds a trusted CA to the copies in the API or removes one.
 fn changes_trust(act: &ProcessAction) -> bool {
-    matches!(act, ProcessAction::Publish { former, coming } if !(former.is_empty() && coming.is_empty()))
+    matches!(act, ProcessAction::Publish { former, coming, .. } if !(former.is_empty() && coming.is_empty()))
 }
 
 /// Whether the step can stop a component, so that a rollback must restart the component.

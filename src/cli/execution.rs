@@ -231,11 +231,20 @@ pub(super) fn finish(context: &Context, done: &Done) -> Exit {
     } else {
         stdout(&summary(context, done));
     }
-    if done.is_recovered || done.verdict.word != Word::DoesNotWork {
-        Exit::Done
+    if !done.is_recovered && done.verdict.word == Word::DoesNotWork {
+        return Exit::Stuck;
+    }
+    let Some((_, step)) = done.converged.iter().find(|(_, step)| step.refused) else {
+        return Exit::Done;
+    };
+    let exit = if done.plan.phases.commit.is_empty() {
+        Exit::Attention
     } else {
         Exit::Stuck
-    }
+    };
+    let hint = "see which requests wait: rescue-kit inspect";
+    super::report(&Failure::new(exit, step.seen.concat(), hint), None, false);
+    exit
 }
 
 /// What was done, the checks, the path of the audit report and the remaining steps. The last lines say whether the node works;

@@ -95,12 +95,19 @@ pub fn record_newest(target: &Target, kind: Kind, digest: Digest) {
     if target.state.refuse_root_of_user().is_err() {
         return;
     }
-    let directory = target.state.run_dir(&digests(target), true);
-    let written = directory
-        .and_then(|directory| directory.write(&kind.newest(), digest.to_string().as_bytes()));
+    let Ok(directory) = target.state.run_dir(&digests(target), true) else {
+        return;
+    };
     // In this order, a crash or a full disk leaves a file that the node does not know, not one that seems to be earlier than the last.
-    if written.is_ok() {
+    if directory
+        .write(&kind.newest(), digest.to_string().as_bytes())
+        .is_ok()
+    {
         record(target, digest);
+    } else if let Ok(Some(former)) = directory.read_within(&kind.newest(), 100) {
+        // It would still be taken for the last one. Removing a file needs no room.
+        let former = String::from_utf8_lossy(&former);
+        directory.remove_file(&former).unwrap_or_default();
     }
 }
 

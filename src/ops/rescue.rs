@@ -120,9 +120,9 @@ fn resume_record(goal: Direction, options: &RunOptions) -> Body {
     }
 }
 
-/// Adds how the copies of the CAs in API objects are, if the API server runs: who has no copy of a new CA refuses what it signs.
-/// Waits for those that a controller is updating.
-fn add_copies(target: &Target, inventory: &mut Inventory) {
+/// Adds how the copies of the CAs in API objects are, if the API server runs or they `must_be_seen`: who has no copy of a new CA
+/// refuses what it signs. Waits for those that a controller is updating.
+fn add_copies(target: &Target, inventory: &mut Inventory, must_be_seen: bool) {
     let access = Access {
         disk: &target.disk,
         profile: &target.profile,
@@ -139,9 +139,7 @@ fn add_copies(target: &Target, inventory: &mut Inventory) {
     {
         let server = target.profile.with_role(Role::ApiServer);
         if let Some((live, server)) = inventory.live.as_mut().zip(server)
-            && live
-                .consumer(&server.id)
-                .is_some_and(|server| server.identity.present().is_some())
+            && (must_be_seen || live.identity(&server.id).is_some())
         {
             let why = format!("cannot be read: {error}");
             live.health
@@ -169,7 +167,7 @@ pub fn plan(target: &Target, policy: &Policy) -> Result<(Inventory, Plan), Rescu
         is_signing && !rotation.despite_copies
     };
     if rotation.is_some_and(asks_copies) {
-        add_copies(target, &mut inventory);
+        add_copies(target, &mut inventory, false);
     }
     // During a rotation, the inventory has them already.
     let is_beginning =
@@ -188,7 +186,8 @@ pub fn plan(target: &Target, policy: &Policy) -> Result<(Inventory, Plan), Rescu
     if rotation.is_some_and(publishes) && plan.phases.commit.is_empty() && inventory.live.is_some()
     {
         inventory.add_rotations(&runs::rotations(target));
-        add_copies(target, &mut inventory);
+        let drops = rotation.is_some_and(Rotation::drops_copies);
+        add_copies(target, &mut inventory, drops);
         plan = plan::plan(&inventory, &target.profile, policy)?;
     }
     match check::violations(&plan, &inventory) {

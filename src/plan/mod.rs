@@ -335,6 +335,7 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
     }
     let restarts = restarts::plan(&draft.changed, &draft.keys, inventory, profile, policy);
     draft.refuse_obstacles(&restarts, inventory, profile, policy);
+    draft.refuse_unapproved(&restarts, policy);
     if !draft.refusals.is_empty() {
         return Err(Refusals(draft.refusals));
     }
@@ -906,6 +907,20 @@ impl Draft {
                 refusal.remedy = refusal.remedy.or(way);
             }
             self.refusals.push(refusal);
+        }
+    }
+
+    /// Refuses `--approve-request` if the plan does not get as far as the API server.
+    fn refuse_unapproved(&mut self, restarts: &Restarts, policy: &Policy) {
+        if let Some(uid) = policy.approve_requests.first()
+            && restarts.converge.is_empty()
+        {
+            let text = format!(
+                "the request {uid} cannot be approved: this run does not use the API server"
+            );
+            let hint =
+                "approve it on a control plane that works, without --root and --restart never";
+            self.refuse(Code::Unwell, uid, text, hint);
         }
     }
 

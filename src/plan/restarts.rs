@@ -12,6 +12,7 @@ use crate::node::inventory::{CredentialState, Inventory, KeyChange, Placement};
 use crate::node::live_state::{Check, CheckKind, Live, Member, Obstacle, ObstacleKind, Outcome};
 use crate::node::location::Observed;
 use crate::node::profile::{Consumer, Profile, Reads, RestartKind, Role};
+use crate::plan::rotation::Rotation;
 use crate::plan::step::{Converge, Hold, Phase, ProcessAction, Proof, Remaining};
 use crate::plan::{Policy, Restart};
 
@@ -121,7 +122,7 @@ pub(super) fn plan(
         }
         draft.approve_requests(policy);
         if has_outdated_copies(live) {
-            draft.publish(keys, inventory);
+            draft.publish(keys, inventory, policy);
         }
         return Restarts {
             converge: draft.steps,
@@ -171,7 +172,7 @@ pub(super) fn plan(
         .iter()
         .any(|known| changed.contains(&known.id));
     if renewed && profile.with_role(Role::ApiServer).is_some() || has_outdated_copies(live) {
-        draft.publish(keys, inventory);
+        draft.publish(keys, inventory, policy);
     }
     let steps = held.map(|(who, why)| Hold {
         id: Phase::Hold.after(0),
@@ -481,19 +482,26 @@ impl Draft<'_> {
     }
 
     /// Updates the copies of the CAs in the API.
-    fn publish(&mut self, keys: &[KeyChange], inventory: &Inventory) {
+    fn publish(&mut self, keys: &[KeyChange], inventory: &Inventory, policy: &Policy) {
         let coming: Vec<_> = keys.iter().flat_map(KeyChange::added).collect();
         let earlier = inventory
             .unwanted_keys()
             .into_iter()
             .filter(|key| !coming.contains(key));
-        let former = keys
-            .iter()
-            .flat_map(KeyChange::removed)
-            .chain(earlier)
-            .collect();
+        let mut former: Vec<_> = keys.iter().flat_map(KeyChange::removed).collect();
+        let drops =
+            !former.is_empty() || policy.rotation.as_ref().is_some_and(Rotation::drops_copies);
+        former.extend(earlier);
         let why = "API objects contain copies of the CAs";
-        self.push("node", ProcessAction::Publish { former, coming }, why);
+        self.push(
+            "node",
+            ProcessAction::Publish {
+                former,
+                coming,
+                drops,
+            },
+            why,
+        );
     }
 
     fn approve_requests(&mut self, policy: &Policy) {

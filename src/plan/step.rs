@@ -307,6 +307,9 @@ pub enum ProcessAction {
         former: Vec<Digest>,
         /// The digests of new keys. A rollback removes their certificates from the copies.
         coming: Vec<Digest>,
+        /// Whether the run is there to remove the former CAs, and so fails without a quorum of etcd.
+        #[serde(default)]
+        drops: bool,
     },
     /// Approves the kubelet's request for a serving certificate.
     Approve,

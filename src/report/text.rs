@@ -293,7 +293,8 @@ pub fn converged(
     for (who, seen) in converged.iter().filter(|(_, seen)| !seen.seen.is_empty()) {
         let time = format!("{}.{:01} s", seen.took_ms / 1000, seen.took_ms % 1000 / 100);
         let what = format!("{} ({time})", printable(&seen.seen.join("; ")));
-        text.push_str(&labelled(&paint.paint(Tone::Good, who), who, &what));
+        let tone = if seen.refused { Tone::Bad } else { Tone::Good };
+        text.push_str(&labelled(&paint.paint(tone, who), who, &what));
     }
     if let Some(meter) = meter {
         let (seconds, tenths) = (meter.down_ms / 1000, meter.down_ms % 1000 / 100);

@@ -125,7 +125,7 @@ fn lost_quorum() -> Reason {
     Reason {
         concern: Concern::Node,
         subject: "etcd".to_owned(),
-        text: "etcd has no quorum: members that answered before the run went silent during it".to_owned(),
+        text: "etcd has no quorum: it lost its quorum, or a member that answered, during the run".to_owned(),
         remedy: "look at the other members, and at who fills their ports: ss -tnp | cat -v; then: rescue-kit verify".into(),
     }
 }

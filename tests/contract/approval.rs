@@ -63,6 +63,35 @@ fn an_earlier_plan_in_the_place_of_the_last_one_is_refused() {
 }
 
 #[test]
+fn an_earlier_plan_is_refused_also_if_the_last_one_could_not_be_recorded() {
+    let (node, plan) = planned();
+    let earlier = fs::read(&plan).unwrap();
+    let path = plan.to_str().unwrap();
+    // In the place of the temporary file, a directory makes the write fail like a full disk.
+    fs::create_dir(
+        node.root
+            .join("var/lib/rescue-kit/digests/.newest-plan.new"),
+    )
+    .unwrap();
+    node.run(&["plan", "--out", path]).exits(3);
+    fs::write(&plan, earlier).unwrap();
+    node.run(&["apply", path, "--yes"])
+        .exits(5)
+        .says("--sha256 DIGEST");
+}
+
+#[test]
+fn a_request_to_approve_is_not_ignored_without_an_api_server() {
+    let node = Node::real("p256", "expired");
+    let before = node.snapshot();
+    let uid = "00000000-0000-0000-0000-000000000000";
+    node.run(&["run", "--yes", "--approve-request", uid])
+        .exits(5)
+        .says("cannot be approved");
+    assert_same(&before, &node.snapshot());
+}
+
+#[test]
 fn an_edited_plan_is_applied_only_with_its_digest() {
     let (node, plan) = planned();
     edit(&plan);

@@ -422,11 +422,9 @@ fn a_phase_that_left_the_api_alone_is_noticed_and_completed() {
     turn(&lab, "cp1", "drop").ok().says("nothing to do");
 }
 
-/// The API server copies a CA from its file by itself, and never takes one out.
-#[test]
-fn a_ca_that_a_rollback_left_in_the_api_is_noticed_and_removed() {
-    let lab = ControlPlane::one();
-    begin(&lab, &["ca"]);
+/// Undoes a `trust` of `cp1`, and returns the new CA. The API server copies it from its file by itself, and never takes one out.
+fn leave_a_ca_in_the_api(lab: &ControlPlane) -> String {
+    begin(lab, &["ca"]);
     let new = lab.shell("cp1", &format!("cat {NEW}/ca.crt"));
     let trust = [
         "ca",
@@ -454,7 +452,31 @@ fn a_ca_that_a_rollback_left_in_the_api_is_noticed_and_removed() {
     });
     lab.kit("cp1", &["rollback", "--yes"])
         .says("still trusts a CA that this node has dropped");
+    new
+}
+
+#[test]
+fn a_ca_that_a_rollback_left_in_the_api_is_noticed_and_removed() {
+    let lab = ControlPlane::one();
+    let new = leave_a_ca_in_the_api(&lab);
     turn(&lab, "cp1", "drop").ok();
     assert_forgotten(&lab, &["cp1"], &new);
     turn(&lab, "cp1", "trust").ok();
+}
+
+#[test]
+fn drop_fails_without_a_quorum_also_if_the_files_are_done() {
+    let lab = ControlPlane::three();
+    leave_a_ca_in_the_api(&lab);
+    lab.lab("power-off", &["cp2", "cp3"]);
+    lab.shell(
+        "cp1",
+        "mv /etc/kubernetes/manifests/kube-apiserver.yaml /root",
+    );
+    lab.wait("the end of the API server", || !lab.listens("cp1", "6443"));
+    let ran = lab.kit(
+        "cp1",
+        &["ca", "rotate", "drop", "--yes", "--deadline", "20s"],
+    );
+    assert_ne!(ran.says("cannot take the former CA out of the API").code, 0);
 }

@@ -80,10 +80,7 @@ fn the_request_of_another_node_is_approved_only_as_it_was_shown() {
         lab.shell("cp1", &format!("name={name}; {ASK}"));
         field(".metadata.uid")
     };
-    let approve = |uid: &str| {
-        lab.kit("cp1", &["run", "--yes", "--approve-request", uid])
-            .ok()
-    };
+    let approve = |uid: &str| lab.kit("cp1", &["run", "--yes", "--approve-request", uid]);
     let shown = ask("w9");
     let (_, said) = lab.json("cp1", &["verify"]);
     assert!(
@@ -92,9 +89,11 @@ fn the_request_of_another_node_is_approved_only_as_it_was_shown() {
         "{said:#}"
     );
     let exchanged = ask("kubernetes");
-    approve(&shown).says("no such request");
-    approve(&exchanged).says("is a name of a control plane");
+    approve(&shown).exits(3).says("no such request");
+    approve(&exchanged)
+        .exits(3)
+        .says("is a name of a control plane");
     assert_eq!(field(".status.conditions"), "");
-    approve(&ask("w9")).says("was approved");
+    approve(&ask("w9")).ok().says("was approved");
     lab.wait("certificate", || !field(".status.certificate").is_empty());
 }

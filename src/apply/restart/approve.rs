@@ -42,7 +42,9 @@ impl ProcessController<'_> {
         });
         let seen = match found {
             Ok(Waited::Passed(request)) => {
-                self.decide(&request, why_foreign(&request, node, &self.inventory.facts))
+                let refusal = why_foreign(&request, node, &self.inventory.facts);
+                let (Ok(seen) | Err(seen)) = self.decide(&request, refusal);
+                seen
             },
             Ok(Waited::Unseen(why)) => why,
             // The kubelet may have a valid certificate.
@@ -58,20 +60,23 @@ impl ProcessController<'_> {
     /// Approves the request of another kubelet, whose names the operator has seen, unless one is that of a control plane.
     pub(super) fn approve_request(&self, uid: &str) -> Converged {
         let watch = Instant::now();
-        let decided = || -> Result<String, GateError> {
+        let decided = || -> Result<Result<String, String>, GateError> {
             let kube = self.access().kube(ANSWER)?;
             let Some(request) = serving::with_uid(&kube, uid)? else {
-                return Ok(format!(
+                return Ok(Err(format!(
                     "{uid} was not approved: no such request is the newest that a kubelet waits for"
-                ));
+                )));
             };
             let taken = self.names_of_control_planes(&kube)?;
             Ok(self.decide(&request, why_not(&request, &taken)))
         };
-        let seen =
-            decided().unwrap_or_else(|error| format!("{uid} could not be approved: {error}"));
+        let decided =
+            decided().unwrap_or_else(|error| Err(format!("{uid} could not be approved: {error}")));
+        let refused = decided.is_err();
+        let (Ok(seen) | Err(seen)) = decided;
         Converged {
             seen: vec![seen],
+            refused,
             took_ms: millis(watch),
             ..Converged::default()
         }
@@ -98,10 +103,10 @@ impl ProcessController<'_> {
     }
 
     /// The request is sent back with its uid and version, so the API server approves no other one.
-    fn decide(&self, request: &Value, refusal: Option<String>) -> String {
+    fn decide(&self, request: &Value, refusal: Option<String>) -> Result<String, String> {
         let name = serving::name(request);
         if let Some(why) = refusal {
-            return format!("{} was not approved: {why}", word(name));
+            return Err(format!("{} was not approved: {why}", word(name)));
         }
         let mut approved = request.clone();
         approved["status"]["conditions"] = json!([{
@@ -114,8 +119,8 @@ impl ProcessController<'_> {
         let sent = self.access().kube(ANSWER).map_err(GateError::from);
         let sent = sent.and_then(|kube| Ok(kube.replace(&path, &approved)?));
         match sent {
-            Ok(_) => format!("{name} was approved"),
-            Err(error) => format!("{name} could not be approved: {error}"),
+            Ok(_) => Ok(format!("{name} was approved")),
+            Err(error) => Err(format!("{name} could not be approved: {error}")),
         }
     }
 }

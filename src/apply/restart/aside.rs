@@ -72,7 +72,12 @@ impl ProcessController<'_> {
     pub(super) fn nodes(&self, proof: &Proof) -> Result<Converged, ConvergeError> {
         let watch = Instant::now();
         if self.local.get() {
-            return Ok(Converged::default());
+            let why = "could not wait for the kubelets, because etcd has no quorum: the controller manager is not held back";
+            return Ok(Converged {
+                seen: vec![why.to_owned()],
+                local: true,
+                ..Converged::default()
+            });
         }
         let wait = Wait {
             who: "the kubelets of all nodes",

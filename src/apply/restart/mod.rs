@@ -196,14 +196,19 @@ impl<'a> ProcessController<'a> {
         if let ProcessAction::ApproveRequest(uid) = &step.act {
             return Ok(self.approve_request(uid));
         }
-        if let ProcessAction::Publish { former, coming } = &step.act {
-            return self.publish(
-                match way {
-                    Direction::Forward => former,
-                    Direction::Back => coming,
+        if let ProcessAction::Publish {
+            former,
+            coming,
+            drops,
+        } = &step.act
+        {
+            return match way {
+                Direction::Forward if *drops && self.local.get() => {
+                    Err(publish::still_trusted("etcd has no quorum".to_owned()))
                 },
-                way,
-            );
+                Direction::Forward => self.publish(former, way),
+                Direction::Back => self.publish(coming, way),
+            };
         }
         if let ProcessAction::Nodes(proof) = &step.act {
             return self.nodes(proof);

@@ -31,10 +31,6 @@ impl ProcessController<'_> {
         let watch = Instant::now();
         let mut done = Converged::default();
         if self.local.get() {
-            let is_dropped_now = |key: &Digest| !self.inventory.unwanted_keys().contains(key);
-            if way == Direction::Forward && former.iter().any(is_dropped_now) {
-                return Err(still_trusted("etcd has no quorum".to_owned()));
-            }
             done.local = true;
             let why = "waits for the other etcd members: run rescue-kit verify later to find outdated copies";
             done.seen.push(why.to_owned());
@@ -64,8 +60,8 @@ impl ProcessController<'_> {
                     copy.subject, copy.by
                 )
             })),
-            Err(GateError::Kube(KubeError::Https(error)))
-                if way == Direction::Forward && !former.is_empty() =>
+            Err(GateError::Kube(error))
+                if way == Direction::Forward && !former.is_empty() && may_pass(&error) =>
             {
                 return Err(still_trusted(with_causes(&error)));
             },
@@ -120,7 +116,12 @@ impl ProcessController<'_> {
     }
 }
 
+/// Whether the same request may succeed later.
+fn may_pass(error: &KubeError) -> bool {
+    matches!(error, KubeError::Https(_)) || matches!(error.code(), Some(429 | 500..))
+}
+
 /// Aggregated servers would go on trusting the former CA.
-fn still_trusted(why: String) -> ConvergeError {
+pub(super) fn still_trusted(why: String) -> ConvergeError {
     control("take the former CA out of", "the API", why)
 }

@@ -96,6 +96,11 @@ pub(super) struct RotationChange {
 }
 
 impl Rotation {
+    /// Whether the former CAs must leave the API, also if an earlier run has taken them out of the files.
+    pub fn drops_copies(&self) -> bool {
+        self.phase == Phase::Drop && !self.authorities.is_empty() && !self.despite_copies
+    }
+
     /// Whether to reissue a leaf because the former CA signed it.
     pub(super) fn reissues(&self, leaf: &CredentialState, inventory: &Inventory) -> bool {
         let authority = inventory.authority(&leaf.signer);
