@@ -321,14 +321,17 @@ fn running(
 ) -> Result<Flags, StoreError> {
     let pid = main_pid();
     let read = |name| reader.kernel(Path::new(&format!("/proc/{pid}/{name}")));
+    // First, because an account can also make the reader of its command line wait for ever.
+    if !read("status")?
+        .lines()
+        .any(|line| line == "Uid:\t0\t0\t0\t0")
+    {
+        return Ok(Flags::new());
+    }
     let mut flags = service.running(read("cmdline")?.as_bytes());
     flags.retain(|(flag, _)| is_new(flag));
     // A unit that exits in a loop leaves its numbers to the processes of users.
-    let counts = !flags.is_empty()
-        && read("status")?
-            .lines()
-            .any(|line| line == "Uid:\t0\t0\t0\t0")
-        && main_pid() == pid;
+    let counts = !flags.is_empty() && main_pid() == pid;
     Ok(if counts { flags } else { Flags::new() })
 }
 
@@ -338,7 +341,7 @@ const SECRET: [&str; 5] = ["token", "secret", "password", "passphrase", "access-
 /// Whether a flag has a secret itself, not the path of a file. Facts are in audits, which others read.
 fn is_secret(flag: &str, value: &str) -> bool {
     let is_named = |flag: String| SECRET.iter().any(|word| flag.contains(word));
-    let logs_in = value.contains('@') && value.contains("://")
+    let logs_in = value.contains("://") && (value.contains(['@', '?']) || flag == "discovery")
         || value.contains('=') && value.contains("password=");
     logs_in || !value.starts_with('/') && is_named(flag.to_lowercase())
 }
@@ -515,6 +518,11 @@ mod tests {
             ("token", "K10ab::server:cd"),
             ("etcd-s3-secret-key", "x"),
             ("datastore-endpoint", "mysql://root:x@tcp(db:3306)/k3s"),
+            (
+                "discovery",
+                "https://discovery.example.org/3e86b59982e49066",
+            ),
+            ("log-url", "https://logs.example.org/in?key=x"),
             ("datastore-endpoint", "host=db password=x"),
         ] {
             assert!(is_secret(flag, value), "{flag}");

@@ -158,7 +158,8 @@ pub fn observe(
     for credential in &mut credentials {
         if let Some(ca) = authorities.iter().find(|ca| ca.id == credential.signer) {
             let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
-            credential.may_be_planted = writers.may_be_planted(credential, ca, key_owner);
+            credential.may_be_planted =
+                writers.may_be_planted(credential, ca, key_owner, (profile, &facts));
             credential.chosen = writers.chosen(credential, ca, &reader, profile);
         }
     }

@@ -7,7 +7,7 @@ use crate::host::fs::rights::NOBODY;
 use crate::host::fs::{Disk, Rights};
 use crate::node::facts::Facts;
 use crate::node::inventory::{AuthorityState, Chosen, CredentialState};
-use crate::node::profile::Profile;
+use crate::node::profile::{Profile, Role, source};
 use crate::observe::reader::Reader;
 use crate::pki::cert::Cert;
 use crate::pki::crypto;
@@ -120,9 +120,10 @@ impl Writers<'_> {
         leaf: &CredentialState,
         ca: &AuthorityState,
         key_owner: Option<u32>,
+        (profile, facts): (&Profile, &Facts),
     ) -> bool {
         let key = ca.key.present();
-        if leaf.cert().is_none() || is_proved(leaf, ca) {
+        if leaf.cert().is_none() || is_proved(leaf, ca) && !is_of_another(leaf, profile, facts) {
             return false;
         }
         let file = leaf
@@ -192,6 +193,28 @@ impl Writers<'_> {
         let above = real.ancestors().skip(1).chain(file.ancestors().skip(1));
         above.filter(is_shared).last().map(Path::to_path_buf)
     }
+}
+
+/// Whether a certificate may be that of somebody else. An account could have kept an expired one with its key, such as an administrator's.
+fn is_of_another(leaf: &CredentialState, profile: &Profile, facts: &Facts) -> bool {
+    let (Some(cert), Some(rule)) = (leaf.cert(), profile.credential.get(&leaf.id)) else {
+        return false;
+    };
+    // Installers choose their own subjects for etcd, whose account has all data of the cluster anyway.
+    let etcd = profile.with_role(Role::Etcd);
+    if etcd.is_some_and(|etcd| etcd.uses.contains_key(&leaf.id)) {
+        return false;
+    }
+    if rule.create.cn.is_empty() {
+        // The users and groups of Kubernetes itself have a colon.
+        return cert
+            .subject
+            .organizations()
+            .into_iter()
+            .chain(cert.subject.common_name())
+            .any(|name| name.contains(':'));
+    }
+    !source::is_subject(&cert.subject, &leaf.id, profile, facts)
 }
 
 /// Whether the CA signed a certificate, and its key is there.

@@ -308,17 +308,7 @@ fn vouched(
     let is_signed = key.is_none_or(|key| {
         credential.anchor == Some(key.public) && credential.pairs() == Some(true)
     });
-    let create = profile
-        .credential
-        .get(&credential.id)
-        .map(|rule| &rule.create);
-    let fits = create.is_some_and(|create| {
-        let user = source::all(&create.cn, profile, &inventory.facts);
-        let user = user.into_iter().next();
-        let mut groups = old.subject.organizations().into_iter();
-        user.map(|user| user.value) == old.subject.common_name()
-            && groups.all(|group| create.o.contains(&group) || create.formerly.contains(&group))
-    });
+    let fits = source::is_subject(&old.subject, &credential.id, profile, &inventory.facts);
     // The layout has no subject for a certificate that only a flag names, and that of a mere server logs nobody in.
     let is_server = profile
         .credential

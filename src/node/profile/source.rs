@@ -19,6 +19,7 @@ use std::path::Path;
 
 use crate::node::facts::{Fact, Facts};
 use crate::node::profile::{OneOrMany, Profile, nearest, undefined};
+use crate::pki::name::Name;
 
 const FACTS: [&str; 5] = ["addresses", "hostname", "namespace", "node-name", "tenant"];
 
@@ -319,6 +320,17 @@ fn first_addresses(fact: &Fact) -> Vec<Fact> {
         value: first.to_string(),
         why: format!("first address of {} {cidr}", fact.why),
     }]
+}
+
+/// Whether a subject has the user that the layout gives to a credential, and no other groups.
+pub fn is_subject(subject: &Name, id: &str, profile: &Profile, facts: &Facts) -> bool {
+    profile.credential.get(id).is_some_and(|rule| {
+        let create = &rule.create;
+        let user = all(&create.cn, profile, facts).into_iter().next();
+        let mut groups = subject.organizations().into_iter();
+        user.map(|user| user.value) == subject.common_name()
+            && groups.all(|group| create.o.contains(&group) || create.formerly.contains(&group))
+    })
 }
 
 #[cfg(test)]

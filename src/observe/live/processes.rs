@@ -1,6 +1,8 @@
 //! Finds the running processes: systemd units, and static pods through the container runtime.
 
 use std::collections::BTreeSet;
+use std::fs;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -310,7 +312,7 @@ const LONGEST: u64 = 1 << 20;
 /// sandboxed unit. The fourth field of a `mountinfo` line is the path on its file system (proc(5)).
 fn in_namespaces(access: &Access, pods: &[String]) -> Vec<Other> {
     let mounts_of = |pid: &str| -> Vec<String> {
-        let text = text_of(access, &format!("/proc/{pid}/mountinfo"));
+        let text = listed_mounts(pid).unwrap_or_default();
         let roots = text
             .lines()
             .filter_map(|line| line.split_ascii_whitespace().nth(3));
@@ -349,6 +351,17 @@ fn in_namespaces(access: &Access, pods: &[String]) -> Vec<Other> {
         }
     }
     others
+}
+
+/// The mounts of a process in root's user namespace. In another one, any account can make so many that the kernel needs hours to list them.
+fn listed_mounts(pid: &str) -> Option<String> {
+    // First, because the open file stays with this mount namespace if the process leaves it.
+    let file = fs::File::open(format!("/proc/{pid}/mountinfo")).ok()?;
+    let users = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/user")).ok();
+    (users(pid) == users("self")).then_some(())?;
+    let mut text = Vec::new();
+    file.take(LONGEST).read_to_end(&mut text).ok()?;
+    Some(String::from_utf8_lossy(&text).into_owned())
 }
 
 /// Whether an ordinary user started a process. The first number behind `Uid:` is that user (proc(5)). The directory belongs to him,
@@ -399,7 +412,26 @@ fn is_pki_path(mounted: &Path, access: &Access) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::is_pod;
+    use std::io::Read as _;
+    use std::process::{Command, Stdio};
+
+    use super::{is_pod, listed_mounts};
+
+    #[test]
+    fn the_mounts_of_another_user_namespace_are_not_read() {
+        for (flags, is_read) in [("-m", true), ("-mUr", false)] {
+            let mut command = Command::new("unshare");
+            command.args([flags, "sh", "-c", "echo; exec cat"]);
+            let mut child = command
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()
+                .unwrap();
+            child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+            assert_eq!(listed_mounts(&child.id().to_string()).is_some(), is_read);
+            child.wait().unwrap();
+        }
+    }
 
     #[test]
     fn a_job_named_after_a_component_is_not_that_component() {
