@@ -43,7 +43,7 @@ pub enum EncryptionError {
     #[error("the passphrase is wrong")]
     WrongPassphrase,
     #[error(
-        "trying its passphrase would take too long on this machine; `age -d` on a faster one can decrypt it"
+        "trying its passphrase would take more than 1 GiB of memory; if you made it so, `age -d` can decrypt it"
     )]
     TooSlow,
     #[error("it is damaged")]
@@ -100,15 +100,19 @@ impl Readers {
                 let public = own.to_public();
                 let keys = keys.iter().map(|(_, key)| &**key as &dyn Recipient);
                 let all = keys.chain(std::iter::once(&public as &dyn Recipient));
-                let encryptor = Encryptor::with_recipients(all);
-                let encryptor = encryptor.map_err(|error| io::Error::other(error.to_string()))?;
-                (encryptor, Box::new(own))
+                (Encryptor::with_recipients(all), Box::new(own))
             },
-            Self::Passphrase(passphrase) => (
-                Encryptor::with_user_passphrase(passphrase.clone()),
-                Box::new(scrypt::Identity::new(passphrase.clone())),
-            ),
+            Self::Passphrase(passphrase) => {
+                let mut recipient = scrypt::Recipient::new(passphrase.clone());
+                recipient.set_work_factor(WORK);
+                let all = std::iter::once(&recipient as &dyn Recipient);
+                (
+                    Encryptor::with_recipients(all),
+                    identity(passphrase.clone()),
+                )
+            },
         };
+        let encryptor = encryptor.map_err(|error| io::Error::other(error.to_string()))?;
         Ok((encryptor.wrap_output(to)?, Keys(vec![proof])))
     }
 }
@@ -138,7 +142,7 @@ impl Keys {
 
     pub fn with_passphrase(passphrase: &str) -> Self {
         let passphrase = SecretString::from(passphrase.to_owned());
-        Self(vec![Box::new(scrypt::Identity::new(passphrase))])
+        Self(vec![identity(passphrase)])
     }
 
     /// Returns the decrypted content. A read fails if the content was changed.
@@ -155,6 +159,16 @@ impl Keys {
             _ => EncryptionError::WrongKey,
         })
     }
+}
+
+/// The cost of scrypt that the stock `age` uses, as a power of two: 256 MiB.
+const WORK: u8 = 18;
+
+/// Whoever has the stick can write any cost into a file. This allows 1 GiB.
+fn identity(passphrase: SecretString) -> Box<dyn Identity> {
+    let mut identity = scrypt::Identity::new(passphrase);
+    identity.set_max_work_factor(WORK + 2);
+    Box::new(identity)
 }
 
 pub fn is_encrypted(bytes: &[u8]) -> bool {

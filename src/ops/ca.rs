@@ -142,7 +142,7 @@ pub fn bundle(
 ) -> Result<(String, Vec<Cert>), CaError> {
     let mut kept: Vec<Cert> = Vec::new();
     for (path, text) in texts {
-        let certs = Cert::all_from_pem(text).map_err(|source| CaError::Cert {
+        let certs = Cert::all_from_plain_pem(text).map_err(|source| CaError::Cert {
             path: path.clone(),
             source,
         })?;

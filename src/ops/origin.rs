@@ -212,7 +212,7 @@ pub fn kept_certificate<'a>(
         && (is_due(policy.renew_before) || is_due(RenewBefore::USUAL));
     let stays = match policy.given.get(&authority.id) {
         Some(given) => given.is_changeable && given.chain.first() == Some(old),
-        None => !is_renewed && policy.has_changeable_authorities(inventory),
+        None => !is_renewed && policy.has_changeable_authorities(),
     };
     (stays && policy.selects(&authority.id)).then_some(old)
 }
@@ -245,8 +245,7 @@ fn changed(authority: &AuthorityState, given: &Given) -> Option<(&'static str, S
     let other = authority
         .cert()
         .filter(|old| *old != new && given.is_changeable);
-    let compare =
-        "copy the file to a directory of root's, and compare its fingerprint with the original";
+    let compare = "copy the file to a directory of root's, and compare its SHA-256 (`sha256sum`) with that of the original";
     Some(match issuer(authority, &given.chain) {
         Some(issuer) if !crypto::has_signed_ca(issuer, new) => (
             "was changed after it was signed",

@@ -143,7 +143,7 @@ fn check(
         why: why.to_owned(),
     };
     let text = read(&host, cert)?;
-    let all = Cert::all_from_pem(&text).map_err(|source| CaError::Cert {
+    let all = Cert::all_from_plain_pem(&text).map_err(|source| CaError::Cert {
         path: cert.to_path_buf(),
         source,
     })?;

@@ -74,6 +74,8 @@ pub enum CertError {
     /// OpenSSL's `TRUSTED CERTIFICATE`. No Kubernetes component reads it.
     #[error("holds a trusted certificate, which only openssl reads")]
     Trusted,
+    #[error("is not plain PEM text, so other programs may find other certificates in it")]
+    Ambiguous,
     #[error("holds a certificate whose {part} is malformed")]
     Malformed { part: &'static str },
 }
@@ -134,6 +136,14 @@ impl Cert {
     /// Parses every `CERTIFICATE` block in order and ignores other blocks. Fails if there is none.
     pub fn all_from_pem(text: &[u8]) -> Result<Vec<Self>, CertError> {
         Self::from_blocks(&pem::blocks(text)?)
+    }
+
+    /// Like [`Self::all_from_pem`], for CAs that came from elsewhere: the operator may have looked at them with openssl.
+    pub fn all_from_plain_pem(text: &[u8]) -> Result<Vec<Self>, CertError> {
+        let certs = Self::all_from_pem(text)?;
+        pem::is_plain(text)
+            .then_some(certs)
+            .ok_or(CertError::Ambiguous)
     }
 
     /// Like [`Self::all_from_pem`], for parsed blocks.

@@ -239,13 +239,17 @@ pub fn visible(text: &str) -> String {
     text.replace(is_unsafe, "\u{fffd}")
 }
 
-/// Quotes a word for a POSIX shell.
+/// Quotes a word for a POSIX shell, and for fish, where a backslash escapes also between single quotes.
 pub fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_=./:,@%+".contains(c);
     if word.chars().all(plain) {
         return word.to_owned();
     }
-    let inside = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
+    let escaped = |c: char| match c {
+        '\'' | '\\' => format!(r"'\{c}'"),
+        _ => c.to_string(),
+    };
+    let inside = |text: &str| format!("'{}'", text.chars().map(escaped).collect::<String>());
     match word.split_once('=') {
         Some((flag, value)) if flag.starts_with("--") && flag.chars().all(plain) => {
             format!("{flag}={}", inside(value))

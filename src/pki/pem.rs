@@ -96,6 +96,15 @@ pub fn is_read_by_go(text: &[u8]) -> bool {
     })
 }
 
+/// Whether openssl finds the same blocks as [`blocks`]. It skips what Go skips, and would also read DER before them.
+pub fn is_plain(text: &[u8]) -> bool {
+    std::str::from_utf8(text).is_ok_and(|text| {
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        !text.contains(|c: char| c.is_ascii_control() && !c.is_ascii_whitespace())
+            && is_read_by_go(text.as_bytes())
+    })
+}
+
 /// A line without the white space that Go ignores at its end.
 fn trimmed_end(line: &[u8]) -> &[u8] {
     let line = line.strip_suffix(b"\r").unwrap_or(line);

@@ -270,9 +270,8 @@ impl Policy {
     }
 
     /// Whether CA certificates were given in a directory that others can change.
-    pub fn has_changeable_authorities(&self, inventory: &Inventory) -> bool {
-        let mut given = self.given.iter();
-        given.any(|(id, given)| given.is_changeable && inventory.authority(id).is_some())
+    pub fn has_changeable_authorities(&self) -> bool {
+        self.given.values().any(|given| given.is_changeable)
     }
 
     /// Whether `--only` and `--skip` include this id.

@@ -62,7 +62,7 @@ pub fn hint(indent: usize, text: &str) -> String {
 }
 
 /// Whether a shell is inside of single quotes after a word. There, a backslash escapes nothing.
-fn ends_quoted(word: &str, mut is_quoted: bool) -> bool {
+pub(super) fn ends_quoted(word: &str, mut is_quoted: bool) -> bool {
     let mut chars = word.chars();
     while let Some(c) = chars.next() {
         if c == '\\' && !is_quoted {
@@ -78,6 +78,16 @@ mod tests {
     use std::process::Command;
 
     use super::*;
+
+    #[test]
+    fn a_backslash_stays_outside_of_quotes_for_fish() {
+        let word = crate::pki::name::quoted(r"a\';b");
+        assert_eq!(word, r"'a'\\''\'';b'");
+        let said = Command::new("sh")
+            .args(["-c", &format!("printf %s {word}")])
+            .output();
+        assert_eq!(said.unwrap().stdout, br"a\';b");
+    }
 
     #[test]
     fn a_pasted_hint_is_one_command_wherever_it_is_wrapped() {

@@ -10,7 +10,7 @@ use crate::diagnose::remedy::Remedy;
 use crate::node::inventory::{Inventory, Node, Scope, WantedName};
 use crate::pki::cert::Cert;
 use crate::pki::digest::Digest;
-use crate::pki::name::{printable, quoted};
+use crate::pki::name::{printable, quoted, word};
 use crate::pki::pem;
 use crate::pki::utc::Utc;
 use crate::plan::diff::{self, CertSummary, Diff};
@@ -184,7 +184,9 @@ fn switches(policy: &Policy) -> String {
         (policy.restart == Restart::Never, " --restart never"),
     ];
     let given = given.iter().filter(|(is_given, _)| *is_given);
-    let given: String = given.map(|(_, flag)| *flag).collect();
+    let mut given: String = given.map(|(_, flag)| *flag).collect();
+    let requests = policy.approve_requests.iter();
+    given.extend(requests.map(|uid| format!(" --approve-request {}", word(uid))));
     if given.is_empty() {
         return given;
     }
@@ -320,7 +322,7 @@ pub fn remaining(remaining: &[Remaining], scope: Scope, paint: &dyn Paint) -> St
     text.push('\n');
     let width = remaining
         .iter()
-        .map(|r| r.consumer.len())
+        .map(|r| r.consumer.len().min(WIDTH))
         .max()
         .unwrap_or(0);
     for step in remaining {
@@ -411,7 +413,7 @@ pub(super) fn column(name: &str, width: usize) -> String {
 
 /// Wraps `text` after a label and indents the following lines to the same column. `painted` is the label with colours.
 pub fn labelled(painted: &str, label: &str, text: &str) -> String {
-    let indent = label.chars().count() + 1;
+    let indent = (label.chars().count() + 1).min(WIDTH);
     let mut lines = vec![String::new()];
     for word in text.split(' ') {
         let Some(line) = lines.last_mut() else {
@@ -449,7 +451,7 @@ pub fn command(indent: usize, line: &str) -> String {
             },
             false => last.push_str(&format!(" {word}")),
         }
-        is_quoted ^= word.replace(r"\'", "").matches('\'').count() % 2 == 1;
+        is_quoted = super::hint::ends_quoted(word, is_quoted);
     }
     lines.join("\n") + "\n"
 }
@@ -476,7 +478,7 @@ fn left(at: Utc, now: Utc) -> String {
 
 fn issue(stage: &Stage, now: Utc) -> String {
     let recipe = &stage.recipe;
-    let id = format!("  {:<24}", printable(&stage.credential));
+    let id = format!("  {:<24}", word(&stage.credential));
     let mut text = labelled(&id, &id, &printable(&stage.why.join("; ")));
     let key = match &recipe.key {
         KeyPlan::New { algorithm, .. } => printable(&format!("new {algorithm} key")),

@@ -81,6 +81,16 @@ fn an_earlier_plan_is_refused_also_if_the_last_one_could_not_be_recorded() {
 }
 
 #[test]
+fn a_forged_plan_is_shown_with_its_requests_and_without_a_crash() {
+    let (_node, plan) = planned();
+    let mut forged: serde_json::Value = serde_json::from_slice(&fs::read(&plan).unwrap()).unwrap();
+    forged["phases"]["stage"][0]["credential"] = "a".repeat(70_000).into();
+    forged["policy"]["approve_requests"] = ["chosen"].into();
+    fs::write(&plan, forged.to_string()).unwrap();
+    run(&["plan", "--from", plan.to_str().unwrap()], &[]).prints("--approve-request chosen");
+}
+
+#[test]
 fn a_request_to_approve_is_not_ignored_without_an_api_server() {
     let node = Node::real("p256", "expired");
     let before = node.snapshot();

@@ -132,7 +132,7 @@ fn a_passphrase_from_a_pipe_also_encrypts_the_second_copy() {
         piped backup create --to . --encrypt-to passphrase; rm "$pki/sa.pub"
         piped backup restore backup-* --sha256 "$(cat backup-* | sha256sum | cut -c -64)" --backup-to stick --encrypt-to passphrase --yes
         piped backup verify stick/backup-*
-        sed -i '2s/ [0-9]*$/ 40/' stick/backup-*; piped backup verify stick/backup-* 2>&1 | tr -s ' \n' ' ' | grep 'would take too long'"#;
+        sed -i '2s/ [0-9]*$/ 21/' stick/backup-*; piped backup verify stick/backup-* 2>&1 | tr -s ' \n' ' ' | grep 'more than 1 GiB'"#;
     with_stick("ext4", script);
 }
 
@@ -582,6 +582,52 @@ fn a_due_ca_that_the_stick_does_not_renew_is_named_unless_it_is_left_out() {
         env -u RESCUE_KIT_NOW "$binary" plan --ca-from stick/cas --only ca --ca renew 2>&1 | grep 'no new certificate of CA ca'
         mv ca.crt stick/cas; rk run --ca-from stick/cas --only ca --yes
         cmp "$pki/ca.crt" first/etc/kubernetes/pki/ca.crt"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_owner_of_a_kubeconfig_gets_no_expired_credential_of_another_renewed() {
+    let script = r#"own=$pki/../scheduler.conf; cat "$pki/../super-admin.conf" >"$own"; chown 997 "$own"
+        rk run --yes --only scheduler.conf --now "$(date -u -d '400 days' +%FT%TZ)"
+        sed -n 's/.*client-certificate-data: //p' "$own" | base64 -d | openssl x509 -noout -subject | grep -x 'subject=CN = system:kube-scheduler'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_stick_with_only_an_unused_ca_does_not_hide_the_due_one() {
+    let script = r#"export RESCUE_KIT_NOW="$(date -u -d '3640 days' +%FT%TZ)"
+        rm -r "$pki"/etcd "$pki"/../manifests/etcd.yaml "$pki"/apiserver-etcd-client.*; sed -i /--etcd-/d "$pki"/../manifests/kube-apiserver.yaml
+        cp "$pki/ca.crt" stick/etcd-ca.crt
+        refused 'CA ca is missing, and the installed one is due' run --ca-from stick --only ca --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_ca_file_in_which_openssl_finds_another_certificate_is_refused() {
+    let script = r#"mkdir copy; true=$pki/front-proxy-ca.crt
+        indented() { printf ' '; cat "$pki/ca.crt"; sed '1s/$/\v/' "$true"; }
+        binary() { openssl x509 -in "$true" -outform der; echo; cat "$pki/ca.crt"; }
+        for make in indented binary; do
+            $make >copy/ca.crt
+            refused 'is not plain PEM text' run --ca-from copy --check
+            refused 'is not plain PEM text' ca rotate trust --from copy --check
+            refused 'is not plain PEM text' ca bundle copy/ca.crt
+        done"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn an_earlier_answer_for_the_same_key_is_not_installed_again() {
+    let script = r#"ask() {
+            export RESCUE_KIT_NOW="$(date -u -d "$1 days" +%FT%TZ)"
+            rk csr generate --all --only apiserver --key reuse --validity "$2" --out "stick/$1"
+            rk csr sign "stick/$1" --without-digest --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+        }
+        ask 1 300d; rk csr install stick/1 --yes
+        ask 5 200d; rk csr install stick/5 --yes
+        ask 9 100d; mv stick/9/apiserver.crt .; cp stick/1/apiserver.crt stick/9
+        refused 'is older than the installed certificate' csr install stick/9 --yes
+        mv apiserver.crt stick/9; rk csr install stick/9 --yes"#;
     with_stick("ext4", script);
 }
 

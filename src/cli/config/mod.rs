@@ -254,7 +254,7 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
                 format!("move the key to {id}.key"),
             ));
         }
-        let chain = Cert::all_from_pem(&bytes).map_err(|error| {
+        let chain = Cert::all_from_plain_pem(&bytes).map_err(|error| {
             let text = format!("{} {error}", path.display());
             Failure::new(Exit::Refused, text, "rescue-kit ca export --out DIR")
         })?;

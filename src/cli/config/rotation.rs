@@ -12,6 +12,7 @@ use crate::pki::cert::Cert;
 use crate::pki::crypto::{self, Signer};
 use crate::pki::digest::Digest;
 use crate::pki::key::PrivateKey;
+use crate::pki::pem;
 use crate::plan::Given;
 use crate::plan::rotation::{NewPair, Successor};
 
@@ -71,7 +72,8 @@ pub fn new_pairs(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, NewPa
             let text = format!("{} has no {id}.pub", dir.display());
             return Err(Failure::usage(text, hint));
         }
-        let keys = public_keys(&bounded(&path, 1 << 20)?);
+        let text = bounded(&path, 1 << 20)?;
+        let keys = public_keys(&text).filter(|_| pem::is_plain(&text));
         let Some([public]) = keys.as_deref() else {
             let text = format!(
                 "{} does not hold exactly one public key in PEM",

@@ -15,6 +15,7 @@ use crate::pki::crypto::{self, Signer};
 use crate::pki::digest::Digest;
 use crate::pki::key::PrivateKey;
 use crate::pki::name::is_id;
+use crate::pki::utc::Utc;
 use crate::plan::Given;
 use crate::plan::csr_folder::answer::{self, Objection};
 use crate::plan::csr_folder::{Asks, Entry, MANIFEST, Manifest};
@@ -233,6 +234,12 @@ fn given(
             return Ok(Err(refusals.collect()));
         },
     };
+    if in_place.is_some_and(|old| is_earlier(&chain[0], old, pending.manifest.at)) {
+        return refuse(
+            "is older than the installed certificate, which has the same key",
+            "have the request signed again, or create one with a new key: rescue-kit csr generate --out DIR",
+        );
+    }
     let answer = Answer {
         file,
         pending,
@@ -240,6 +247,14 @@ fn given(
         certs: chain,
     };
     find_key(answer, inventory)
+}
+
+/// Whether an answer to a request that reuses its key was kept from an earlier one. A CA may date a certificate back by a day or two.
+fn is_earlier(leaf: &Cert, installed: &Cert, asked: Utc) -> bool {
+    leaf.spki == installed.spki
+        && leaf.not_before < installed.not_before
+        && installed.not_before <= asked
+        && (leaf.not_after < installed.not_after || leaf.not_before < asked.plus(-2 * Utc::DAY))
 }
 
 /// Finds the certificate's key: the one generated with the request, else the installed one.

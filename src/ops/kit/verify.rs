@@ -189,7 +189,7 @@ fn added(directory: &Path, name: &str) -> Option<Fault> {
             "was added, and can make git, and prompts of shells, run any program"
         },
         // macOS leaves hidden files in every directory.
-        Some((_, file)) if !file.is_empty() && !file.starts_with('.') => {
+        Some((_, file)) if !matches!(file, "" | ".DS_Store") && !file.starts_with("._") => {
             "was added to a directory of the kit"
         },
         _ => return None,
