@@ -223,7 +223,8 @@ impl Host {
             Some(Severity::Info) | None => State::Ok,
         };
         let first = worst.filter(|_| state != State::Ok);
-        let mut why = seen.cause.clone().or_else(|| Some(first?.text.clone()));
+        let cause = seen.cause.as_ref().map(|cause| format!("{cause:.1000}"));
+        let mut why = cause.or_else(|| Some(first?.text.clone()));
         // The result may be old.
         if let Some(next) = next.as_ref().filter(|next| next.residual_seconds <= 0)
             && state != State::Broken

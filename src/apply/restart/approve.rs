@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 
 use crate::apply::journal::Converged;
 use crate::apply::restart::control::millis;
-use crate::apply::restart::wait::{Wait, Waited};
+use crate::apply::restart::wait::{Stopped, Wait, Waited};
 use crate::apply::restart::{ANSWER, GateError, ProcessController};
-use crate::host::kube::Kube;
+use crate::host::kube::{Kube, KubeError};
 use crate::node::facts::Facts;
 use crate::node::profile::Role;
 use crate::observe::live::serving::{self, Kubelet};
@@ -48,7 +48,12 @@ impl ProcessController<'_> {
             },
             Ok(Waited::Unseen(why)) => why,
             // The kubelet may have a valid certificate.
-            Err(_) => "no request of this node's kubelet waits for approval".to_owned(),
+            Err(Stopped::Failed {
+                why: GateError::NoRequest,
+                ..
+            }) => "no request of this node's kubelet waits for approval".to_owned(),
+            Err(Stopped::Failed { why, .. }) => unread("the kubelet's request", &why),
+            Err(Stopped::Signal(signal)) => format!("was stopped by signal {signal}"),
         };
         Converged {
             seen: vec![seen],
@@ -70,8 +75,7 @@ impl ProcessController<'_> {
             let taken = self.names_of_control_planes(&kube)?;
             Ok(self.decide(&request, why_not(&request, &taken)))
         };
-        let decided =
-            decided().unwrap_or_else(|error| Err(format!("{uid} could not be approved: {error}")));
+        let decided = decided().unwrap_or_else(|error| Err(unread(uid, &error)));
         let refused = decided.is_err();
         let (Ok(seen) | Err(seen)) = decided;
         Converged {
@@ -123,6 +127,16 @@ impl ProcessController<'_> {
             Err(error) => Err(format!("{name} could not be approved: {error}")),
         }
     }
+}
+
+/// Says that a request was not approved because the API could not be read.
+fn unread(request: &str, error: &GateError) -> String {
+    let text = format!("{request} could not be approved: {error}");
+    if !matches!(error, GateError::Kube(KubeError::Endless(_))) {
+        return text;
+    }
+    let all = serving::REQUESTS;
+    format!("{text}; delete all requests, which kubelets make again: kubectl delete --raw {all}")
 }
 
 /// Why the request of another kubelet must not be approved, although the operator named it.

@@ -3,6 +3,9 @@
 mod account;
 mod stored;
 
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
@@ -23,6 +26,8 @@ const OWNER_LABEL: (&str, &str) = ("app.kubernetes.io/managed-by", "rescue-kit")
 pub enum KubeError {
     #[error("the answer to {0} is too long")]
     TooLong(String),
+    #[error("the pages of {0} do not end")]
+    Endless(String),
     #[error(transparent)]
     Https(#[from] HttpsError),
     #[error("the API refused {path} with {code} {reason}: {message}")]
@@ -100,6 +105,9 @@ impl Probe {
     }
 }
 
+/// How long to read the pages of one list.
+const LISTING: Duration = Duration::from_secs(120);
+
 /// How many objects [`Kube::each`] requests at once.
 const PAGE: usize = 64;
 
@@ -173,7 +181,8 @@ impl Kube {
     pub fn each(&self, path: &str, see: &mut dyn FnMut(&Value)) -> Result<(), KubeError> {
         let join = if path.contains('?') { '&' } else { '?' };
         let (mut next, mut limit) = (String::new(), PAGE);
-        loop {
+        let (end, mut tokens) = (Instant::now() + LISTING, BTreeSet::new());
+        while Instant::now() < end {
             let page = self.get(&format!("{path}{join}limit={limit}&continue={next}"));
             if let Err(KubeError::Https(HttpsError::TooLarge { .. }) | KubeError::TooLong(_)) = page
                 && limit > 1
@@ -188,11 +197,14 @@ impl Kube {
                 .flatten()
                 .for_each(&mut *see);
             match page["metadata"]["continue"].as_str() {
-                Some(token) if !token.is_empty() => token.clone_into(&mut next),
-                _ => return Ok(()),
+                None | Some("") => return Ok(()),
+                Some(token) if tokens.insert(token.to_owned()) => token.clone_into(&mut next),
+                // A token repeats behind names that are not UTF-8, which a worker can give to its requests (seen with Kubernetes 1.37).
+                Some(_) => break,
             }
             limit = PAGE.min(2 * limit);
         }
+        Err(KubeError::Endless(path.to_owned()))
     }
 
     /// Creates an object in the collection at `path`, and returns the stored object.

@@ -172,6 +172,20 @@ fn a_list_that_is_longer_than_the_longest_answer_is_read_in_pages() {
 }
 
 #[test]
+fn a_list_whose_pages_repeat_is_not_read_for_ever() {
+    let fake = Fake::start(|_, _, _| {
+        (
+            200,
+            json!({ "items": [1], "metadata": { "continue": "same" } }).to_string(),
+        )
+    });
+    let mut pages = 0;
+    let all = fake.kube.each("/x", &mut |_| pages += 1);
+    assert!(matches!(all, Err(KubeError::Endless(_))));
+    assert_eq!(pages, 2);
+}
+
+#[test]
 fn very_large_leases_keep_no_list_from_being_read() {
     let fake = Fake::start(|_, path, _| {
         let Some((_, next)) = path.split_once("?limit=1&continue=") else {
