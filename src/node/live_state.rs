@@ -35,6 +35,9 @@ pub struct Running {
     pub identity: Observed<Identity>,
     /// Why the component does not run, or how often it was started.
     pub state: String,
+    /// Whether a unit has its process, which has not yet told systemd that it is ready. etcd does so only with a quorum.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub is_starting: bool,
 }
 
 /// Identifies one start of a process. A restart changes the identity.

@@ -249,6 +249,7 @@ mod tests {
             started_ns: 0,
         };
         live.consumers.push(Running {
+            is_starting: false,
             id: "kube-scheduler".to_owned(),
             identity: Observed::Present(process),
             state: String::new(),

@@ -881,7 +881,7 @@ fn verify_node(
     let after = target.observe(false, depth)?;
     let verification = verify::verify(&after);
     let verification = match depth {
-        Depth::Local => verification.local().since(&baseline(run), silent),
+        Depth::Local => verification.local(&after).since(&baseline(run), silent),
         _ => verification,
     };
     run.dir

@@ -43,10 +43,15 @@ impl Verification {
 impl Verification {
     /// For a node whose etcd has no quorum yet: failures that depend on other members count as unchecked.
     #[must_use]
-    pub fn local(mut self) -> Self {
+    pub fn local(mut self, inventory: &Inventory) -> Self {
         self.scope = Scope::Local;
+        let etcd = inventory
+            .live
+            .as_ref()
+            .and_then(|live| live.consumer("etcd"));
+        let waits = etcd.is_some_and(|etcd| etcd.is_starting);
         for check in &mut self.checks {
-            let runs_alone = ["etcd", "kubelet"].contains(&check.subject.as_str());
+            let runs_alone = check.subject == "kubelet" || check.subject == "etcd" && !waits;
             let is_own = check.kind.is_of_files() || check.kind == CheckKind::Runs && runs_alone;
             if let (false, Outcome::Fail(why)) = (is_own, &check.outcome) {
                 check.outcome = Outcome::Unchecked(format!("waits for a quorum of etcd: {why}"));
@@ -78,7 +83,7 @@ pub fn of_running(inventory: &Inventory) -> Option<Verification> {
     let live = inventory.live.as_ref()?;
     let verification = verify(inventory);
     Some(if live.has_lost_quorum() {
-        verification.local()
+        verification.local(inventory)
     } else {
         verification
     })

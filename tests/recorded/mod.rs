@@ -178,7 +178,7 @@ fn a_member_votes_although_its_certificate_for_clients_is_unusable() {
 #[test]
 fn a_quorum_that_is_lost_during_a_run_is_no_success() {
     let after = recorded("live-due");
-    let local = verify::verify(&after).local();
+    let local = verify::verify(&after).local(&after);
     for (name, achieved) in [("live-due", false), ("live-etcd-expired", true)] {
         let before = recorded(name).live.unwrap().health;
         let verdict = judge(
@@ -214,16 +214,18 @@ fn a_quorum_that_is_lost_during_a_run_is_no_success() {
 
 #[test]
 fn a_node_that_waits_for_a_quorum_needs_its_etcd_and_kubelet() {
-    for (id, achieved) in [
-        ("etcd", false),
-        ("kubelet", false),
-        ("kube-apiserver", true),
+    for (id, is_starting, achieved) in [
+        ("etcd", false, false),
+        ("etcd", true, true),
+        ("kubelet", true, false),
+        ("kube-apiserver", false, true),
     ] {
         let mut after = recorded("live-due");
         let mut all = after.live.as_mut().unwrap().consumers.iter_mut();
-        all.find(|one| one.id == id).unwrap().identity = Observed::Absent;
+        let one = all.find(|one| one.id == id).unwrap();
+        (one.identity, one.is_starting) = (Observed::Absent, is_starting);
         let verdict = judge(
-            &verify::verify(&after).local(),
+            &verify::verify(&after).local(&after),
             &after,
             &profile(&after),
             None,
@@ -241,7 +243,7 @@ fn a_node_that_waits_for_a_quorum_is_not_ready_while_a_user_has_a_port() {
         text: "nc uses port 6443".to_owned(),
         hint: String::new(),
     });
-    let local = verify::verify(&after).local();
+    let local = verify::verify(&after).local(&after);
     let verdict = judge(&local, &after, &profile(&after), None);
     assert!(!verdict.achieved, "{verdict:?}");
 }

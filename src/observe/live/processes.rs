@@ -37,8 +37,13 @@ pub(super) fn look(
     let consumers = access.profile.consumer.iter();
     consumers
         .map(|consumer| {
+            let mut is_starting = false;
             let (identity, state) = match &consumer.restart {
-                RestartKind::Systemd(unit) => of_unit(unit, obstacles),
+                RestartKind::Systemd(unit) => {
+                    let (identity, state, unit) = of_unit(unit, obstacles);
+                    is_starting = unit.is_some_and(|unit| unit.sub == "start" && unit.pid != 0);
+                    (identity, state)
+                },
                 RestartKind::Cri(name) => match &mut containers {
                     Some(Ok((all, cri))) => of_pod(name, node, all, cri),
                     Some(Err(why)) => (Observed::Unknown(why.clone()), why.clone()),
@@ -56,15 +61,19 @@ pub(super) fn look(
                 id: consumer.id.clone(),
                 identity,
                 state,
+                is_starting,
             }
         })
         .collect()
 }
 
-fn of_unit(name: &str, obstacles: &mut Vec<Obstacle>) -> (Observed<Identity>, String) {
+fn of_unit(
+    name: &str,
+    obstacles: &mut Vec<Obstacle>,
+) -> (Observed<Identity>, String, Option<Unit>) {
     if !systemd::is_running() {
         let why = "systemd does not run here".to_owned();
-        return (Observed::Unknown(why.clone()), why);
+        return (Observed::Unknown(why.clone()), why, None);
     }
     let unit = match systemd::show(name) {
         Ok(unit) => unit,
@@ -76,7 +85,7 @@ fn of_unit(name: &str, obstacles: &mut Vec<Obstacle>) -> (Observed<Identity>, St
                 text: format!("systemd does not answer: {why}"),
                 hint: "systemctl daemon-reexec; then look at: systemctl status".to_owned(),
             });
-            return (Observed::Unknown(why.clone()), why);
+            return (Observed::Unknown(why.clone()), why, None);
         },
     };
     obstacles.extend(start_obstacle(&unit));
@@ -84,10 +93,11 @@ fn of_unit(name: &str, obstacles: &mut Vec<Obstacle>) -> (Observed<Identity>, St
         "activating" | "failed" => with_last_error(state_of(&unit), &process_log::of_unit(name)),
         _ => state_of(&unit),
     };
-    match identity(&unit) {
-        Some(identity) => (Observed::Present(identity), state),
-        None => (Observed::Absent, state),
-    }
+    (
+        identity(&unit).map_or(Observed::Absent, Observed::Present),
+        state,
+        Some(unit),
+    )
 }
 
 /// The start of a unit's main process; `None` if it does not run or seems to crash-loop.

@@ -332,6 +332,7 @@ mod tests {
                 id: "kube-scheduler".to_owned(),
                 identity: Observed::Absent,
                 state: String::new(),
+                is_starting: false,
             }],
             ports: vec![Port {
                 consumer: "kube-scheduler".to_owned(),
