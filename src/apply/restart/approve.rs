@@ -136,7 +136,9 @@ fn unread(request: &str, error: &GateError) -> String {
         return text;
     }
     let all = serving::REQUESTS;
-    format!("{text}; delete all requests, which kubelets make again: kubectl delete --raw {all}")
+    format!(
+        "{text}; delete all requests without finalizers, which kubelets make again: kubectl delete --raw {all}"
+    )
 }
 
 /// Why the request of another kubelet must not be approved, although the operator named it.

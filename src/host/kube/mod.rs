@@ -105,6 +105,9 @@ impl Probe {
     }
 }
 
+/// The token for the next page has the name of an object, which can be longer than a URL may be.
+const LONGEST_TOKEN: usize = 8 << 10;
+
 /// How long to read the pages of one list.
 const LISTING: Duration = Duration::from_secs(120);
 
@@ -198,7 +201,9 @@ impl Kube {
                 .for_each(&mut *see);
             match page["metadata"]["continue"].as_str() {
                 None | Some("") => return Ok(()),
-                Some(token) if tokens.insert(token.to_owned()) => token.clone_into(&mut next),
+                Some(token) if token.len() <= LONGEST_TOKEN && tokens.insert(token.to_owned()) => {
+                    token.clone_into(&mut next)
+                },
                 // A token repeats behind names that are not UTF-8, which a worker can give to its requests (seen with Kubernetes 1.37).
                 Some(_) => break,
             }
@@ -275,7 +280,12 @@ impl Kube {
     pub fn leases_in_pages(&self, namespace: &str) -> Result<Vec<(String, Lease)>, KubeError> {
         let path = format!("{LEASES}/{}/leases", segment(namespace)?);
         let mut leases = Vec::new();
-        self.each(&path, &mut |item| leases.push(Lease::named(item, &path)))?;
+        self.each(&path, &mut |item| {
+            // With a finalizer, a node can keep its lease after the operator has deleted it.
+            if item["metadata"]["deletionTimestamp"].is_null() {
+                leases.push(Lease::named(item, &path));
+            }
+        })?;
         leases.into_iter().collect()
     }
 

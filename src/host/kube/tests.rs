@@ -183,6 +183,15 @@ fn a_list_whose_pages_repeat_is_not_read_for_ever() {
     let all = fake.kube.each("/x", &mut |_| pages += 1);
     assert!(matches!(all, Err(KubeError::Endless(_))));
     assert_eq!(pages, 2);
+    let fake = Fake::start(|_, _, _| {
+        (
+            200,
+            json!({ "metadata": { "continue": "x".repeat(1 << 20) } }).to_string(),
+        )
+    });
+    assert!(
+        matches!(fake.kube.each("/x", &mut |_| {}), Err(KubeError::Endless(path)) if path == "/x")
+    );
 }
 
 #[test]
@@ -193,7 +202,9 @@ fn very_large_leases_keep_no_list_from_being_read() {
         };
         let next = if next.is_empty() { "1" } else { "" };
         let lease = lease_object(&"<".repeat(2 * MAX_TEXT));
-        let page = json!({ "items": [lease], "metadata": { "continue": next } });
+        let deleted =
+            json!({ "metadata": { "name": "w9", "deletionTimestamp": "2026-01-01T00:00:00Z" } });
+        let page = json!({ "items": [lease, deleted], "metadata": { "continue": next } });
         (200, page.to_string())
     });
     let leases = fake.kube.leases_in_pages("kube-node-lease").unwrap();

@@ -51,7 +51,7 @@ impl<'a> Kubelet<'a> {
     /// Its newest waiting request, however many and large those of others are.
     pub(crate) fn waiting_request(&self, kube: &Kube) -> Result<Option<Value>, KubeError> {
         let mut newest: Option<Value> = None;
-        kube.each(&format!("{REQUESTS}?{SERVING}"), &mut |item| {
+        each(kube, &mut |item| {
             if self.waits_for(item) && newest.as_ref().and_then(created) <= created(item) {
                 newest = Some(item.clone());
             }
@@ -82,6 +82,16 @@ impl<'a> Kubelet<'a> {
             by_node.filter(|(node, _)| *node != self.node).collect();
         own.into_iter().chain(of_others(&others)).collect()
     }
+}
+
+/// Shows all requests for serving certificates. In one answer if they fit: a worker's names can keep pages from following each other.
+fn each(kube: &Kube, see: &mut dyn FnMut(&Value)) -> Result<(), KubeError> {
+    let path = format!("{REQUESTS}?{SERVING}");
+    let Ok(all) = kube.get(&path) else {
+        return kube.each(&path, see);
+    };
+    all["items"].as_array().into_iter().flatten().for_each(see);
+    Ok(())
 }
 
 /// Reports requests that wait. Without a serving certificate, only logs, exec and metrics of pods fail. Reads one answer only, so that no
@@ -175,7 +185,7 @@ pub(crate) fn shown_names(request: &Value) -> Result<Vec<San>, String> {
 /// the name of a request to another one, but the API server chooses each uid, and never changes what a request asks for.
 pub(crate) fn with_uid(kube: &Kube, wanted: &str) -> Result<Option<Value>, KubeError> {
     let (mut found, mut newest) = (None, BTreeMap::new());
-    kube.each(&format!("{REQUESTS}?{SERVING}"), &mut |item| {
+    each(kube, &mut |item| {
         if let Some(node) = waiting_node(item) {
             let place = (created(item).map(str::to_owned), name(item).to_owned());
             let known = newest
