@@ -73,6 +73,9 @@ fn create(context: &Context, to: Option<&Path>, args: &CopyArgs) -> Result<Exit,
     let _lock = target.lock()?;
     let inventory = target.observe(false, Depth::Running)?;
     let (kept, backup) = restore::make_backup(&target, &inventory, to)?;
+    if to.is_some() {
+        plan::warn_if_unrecorded(&target, Kind::Backup, kept.sha256);
+    }
     let files = backup.manifest.entries.len();
     let etcd = if args.backup_etcd {
         let name = run_dir::name(inventory.at).map_err(RescueError::from)?;

@@ -82,7 +82,7 @@ pub(super) fn saved(context: &Context, file: &Path) -> Result<Exit, Failure> {
 }
 
 pub(super) fn read(file: &Path) -> Result<Vec<u8>, Failure> {
-    config::bounded(file, 64 << 20)
+    config::bounded(file, 2 << 20)
 }
 
 pub(super) fn parse(file: &Path, bytes: &[u8]) -> Result<Plan, Failure> {
@@ -124,6 +124,14 @@ fn save(target: &Target, out: &Path, plan: &Plan) -> Result<(), Failure> {
     let name = name.ok_or_else(|| Failure::usage("--out names no file", "--out plan.json"))?;
     let bytes = plan.to_json();
     RunDir::on_host(parent)?.write(name, &bytes)?;
-    origin::record_newest(target, origin::Kind::Plan, Digest::of(&bytes));
+    let digest = Digest::of(&bytes);
+    origin::record_newest(target, origin::Kind::Plan, digest);
+    warn_if_unrecorded(target, origin::Kind::Plan, digest);
     Ok(())
+}
+
+pub(super) fn warn_if_unrecorded(target: &Target, kind: origin::Kind, digest: Digest) {
+    if let Some(why) = origin::unrecorded(target, kind, digest) {
+        stderr(&text::labelled("warning:", "warning:", &why));
+    }
 }

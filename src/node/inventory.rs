@@ -90,6 +90,8 @@ pub enum Chosen {
     Configuration(PathBuf),
     /// It may have made the files, because they are in this shared directory, such as `/tmp`.
     Place(PathBuf),
+    /// It can change this file, whose subject is not the layout's. It could have kept an expired certificate of somebody else, with its key.
+    Subject(PathBuf),
 }
 
 /// The identity of a node.
@@ -203,7 +205,7 @@ pub struct CredentialState {
     /// Why Kubernetes refuses the certificate although its names, dates and signature are right, as a predicate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flaw: Option<String>,
-    /// Another account can change the file, and the CA's signature, the key or the subject does not show that the certificate is its own.
+    /// Another account can change the file, and neither the CA's signature nor the key shows that the certificate is its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_be_planted: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]

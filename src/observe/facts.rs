@@ -320,19 +320,32 @@ fn running(
     is_new: impl Fn(&str) -> bool,
 ) -> Result<Flags, StoreError> {
     let pid = main_pid();
-    let read = |name| reader.kernel(Path::new(&format!("/proc/{pid}/{name}")));
+    let has_account = service
+        .user
+        .as_deref()
+        .is_some_and(|user| !matches!(user, "root" | "0"));
     // First, because an account can also make the reader of its command line wait for ever.
-    if !read("status")?
-        .lines()
-        .any(|line| line == "Uid:\t0\t0\t0\t0")
-    {
+    if has_account || !is_of_root(reader, pid)? {
         return Ok(Flags::new());
     }
-    let mut flags = service.running(read("cmdline")?.as_bytes());
+    let line = reader.kernel(Path::new(&format!("/proc/{pid}/cmdline")))?;
+    let mut flags = service.running(line.as_bytes());
     flags.retain(|(flag, _)| is_new(flag));
     // A unit that exits in a loop leaves its numbers to the processes of users.
-    let counts = !flags.is_empty() && main_pid() == pid;
+    let counts = !flags.is_empty() && is_of_root(reader, pid)? && main_pid() == pid;
     Ok(if counts { flags } else { Flags::new() })
+}
+
+/// Whether root started the program of a process. `sudo` has root's ids, too, whoever started it, but also `AT_SECURE` (`getauxval(3)`).
+fn is_of_root(reader: &Reader, pid: u32) -> Result<bool, StoreError> {
+    const AT_SECURE: usize = 23;
+    let status = reader.kernel(Path::new(&format!("/proc/{pid}/status")))?;
+    let vector = reader.glance(Path::new(&format!("/proc/{pid}/auxv")))?;
+    let plain = [AT_SECURE.to_ne_bytes(), 0usize.to_ne_bytes()].concat();
+    let is_plain = vector
+        .present()
+        .is_some_and(|(_, bytes)| bytes.chunks(plain.len()).any(|entry| entry == plain));
+    Ok(is_plain && status.lines().any(|line| line == "Uid:\t0\t0\t0\t0"))
 }
 
 /// What the names of flags with secrets contain, such as `token` and `etcd-s3-secret-key` of k3s.
@@ -556,11 +569,28 @@ mod tests {
         let disk = crate::host::fs::Disk::open(root.path()).unwrap();
         let reader = Reader::new(&disk, &crate::observe::KnownFlags::default());
         let service = Service::read("etcd", &[b"[Service]\nExecStart=/bin/etcd\n"]);
-        for (uid, later, count) in [(0, 7, 1), (998, 7, 0), (0, 8, 0)] {
+        for (uid, secure, later, count) in
+            [(998, 0, 7, 0), (0, 1, 7, 0), (0, 0, 8, 0), (0, 0, 7, 1)]
+        {
+            std::fs::write(
+                at.join("auxv"),
+                [6, 4096, 23, secure].map(usize::to_ne_bytes).concat(),
+            )
+            .unwrap();
             std::fs::write(at.join("status"), format!("Uid:\t{uid}\t0\t0\t0\n")).unwrap();
             let pid = std::cell::Cell::new(7);
             let flags = running(&reader, || pid.replace(later), &service, |_| true);
-            assert_eq!(flags.unwrap().len(), count, "{uid} {later}");
+            assert_eq!(flags.unwrap().len(), count, "{uid} {secure} {later}");
         }
+        let of_account = Service::read("etcd", &[b"[Service]\nUser=etcd\n"]);
+        assert_eq!(running(&reader, || 7, &of_account, |_| true).unwrap(), []);
+    }
+
+    #[test]
+    fn the_kernel_shows_that_root_started_this_process() {
+        let disk = crate::host::fs::Disk::open(Path::new("/")).unwrap();
+        let reader = Reader::new(&disk, &crate::observe::KnownFlags::default());
+        let is_root = rustix::process::geteuid().is_root();
+        assert_eq!(is_of_root(&reader, std::process::id()).unwrap(), is_root);
     }
 }

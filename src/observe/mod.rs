@@ -158,9 +158,10 @@ pub fn observe(
     for credential in &mut credentials {
         if let Some(ca) = authorities.iter().find(|ca| ca.id == credential.signer) {
             let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
-            credential.may_be_planted =
-                writers.may_be_planted(credential, ca, key_owner, (profile, &facts));
-            credential.chosen = writers.chosen(credential, ca, &reader, profile);
+            credential.may_be_planted = writers.may_be_planted(credential, ca, key_owner);
+            let chosen = writers.chosen(credential, ca, &reader, profile);
+            credential.chosen =
+                chosen.or_else(|| writers.borrowed(credential, ca, key_owner, (profile, &facts)));
         }
     }
     let name = facts.first("fact:node-name").cloned();

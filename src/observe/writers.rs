@@ -120,17 +120,39 @@ impl Writers<'_> {
         leaf: &CredentialState,
         ca: &AuthorityState,
         key_owner: Option<u32>,
-        (profile, facts): (&Profile, &Facts),
     ) -> bool {
-        let key = ca.key.present();
-        if leaf.cert().is_none() || is_proved(leaf, ca) && !is_of_another(leaf, profile, facts) {
-            return false;
-        }
+        leaf.cert().is_some()
+            && !is_proved(leaf, ca)
+            && self.file_of_account(leaf, ca, key_owner).is_some()
+    }
+
+    /// Whether such an account may have put there what the CA signed for somebody else.
+    pub(super) fn borrowed(
+        self,
+        leaf: &CredentialState,
+        ca: &AuthorityState,
+        key_owner: Option<u32>,
+        (profile, facts): (&Profile, &Facts),
+    ) -> Option<Chosen> {
+        let subject = &leaf.cert().filter(|_| is_proved(leaf, ca))?.subject;
+        let file = self.file_of_account(leaf, ca, key_owner)?;
+        let is_own = source::is_subject(subject, &leaf.id, profile, facts)
+            || opens_only_etcd(leaf, ca, profile);
+        (!is_own).then(|| Chosen::Subject(file.to_path_buf()))
+    }
+
+    /// The file of a certificate, if an account without the CA's key can change it.
+    fn file_of_account<'a>(
+        self,
+        leaf: &'a CredentialState,
+        ca: &AuthorityState,
+        key_owner: Option<u32>,
+    ) -> Option<&'a Path> {
         let file = leaf
             .files()
             .map_or_else(|| leaf.path().as_path(), |(cert, _)| cert);
-        let has_key = |uid| key.is_some() && key_owner == Some(uid);
-        matches!(self.of(file), Some(Rights::User { uid, .. }) if !has_key(uid))
+        let has_key = |uid| ca.key.present().is_some() && key_owner == Some(uid);
+        matches!(self.of(file), Some(Rights::User { uid, .. }) if !has_key(uid)).then_some(file)
     }
 
     /// How another account may have asked for a certificate that is no mere renewal.
@@ -195,26 +217,15 @@ impl Writers<'_> {
     }
 }
 
-/// Whether a certificate may be that of somebody else. An account could have kept an expired one with its key, such as an administrator's.
-fn is_of_another(leaf: &CredentialState, profile: &Profile, facts: &Facts) -> bool {
-    let (Some(cert), Some(rule)) = (leaf.cert(), profile.credential.get(&leaf.id)) else {
-        return false;
-    };
-    // Installers choose their own subjects for etcd, whose account has all data of the cluster anyway.
+/// Whether etcd uses a certificate, and its CA signs for no administrator. Installers choose their own subjects for these.
+fn opens_only_etcd(leaf: &CredentialState, ca: &AuthorityState, profile: &Profile) -> bool {
     let etcd = profile.with_role(Role::Etcd);
-    if etcd.is_some_and(|etcd| etcd.uses.contains_key(&leaf.id)) {
-        return false;
-    }
-    if rule.create.cn.is_empty() {
-        // The users and groups of Kubernetes itself have a colon.
-        return cert
-            .subject
-            .organizations()
-            .into_iter()
-            .chain(cert.subject.common_name())
-            .any(|name| name.contains(':'));
-    }
-    !source::is_subject(&cert.subject, &leaf.id, profile, facts)
+    let mut admins = profile
+        .admin
+        .iter()
+        .filter_map(|id| profile.credential.get(id));
+    etcd.is_some_and(|etcd| etcd.uses.contains_key(&leaf.id))
+        && !admins.any(|admin| ca.is(&admin.signer))
 }
 
 /// Whether the CA signed a certificate, and its key is there.

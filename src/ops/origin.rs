@@ -104,11 +104,18 @@ pub fn record_newest(target: &Target, kind: Kind, digest: Digest) {
         .is_ok()
     {
         record(target, digest);
-    } else if let Ok(Some(former)) = directory.read_within(&kind.newest(), 100) {
-        // It would still be taken for the last one. Removing a file needs no room.
-        let former = String::from_utf8_lossy(&former);
-        directory.remove_file(&former).unwrap_or_default();
+    } else if let Ok(former) = directory.append(&kind.newest()) {
+        // The file before would still be taken for the last one. This needs no room.
+        former.set_len(0).unwrap_or_default();
     }
+}
+
+/// The warning for a file that [`record_newest`] could not record, as on a disk that is read-only.
+pub fn unrecorded(target: &Target, kind: Kind, digest: Digest) -> Option<String> {
+    let noun = kind.noun();
+    is_superseded(target, kind, digest).unwrap_or(false).then(|| {
+        format!("this node cannot record the {noun} as its last one, and may take an earlier one for it; use it only with --sha256 {digest}")
+    })
 }
 
 /// Whether [`record_newest`] last recorded another digest.

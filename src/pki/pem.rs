@@ -100,7 +100,13 @@ pub fn is_read_by_go(text: &[u8]) -> bool {
 pub fn is_plain(text: &[u8]) -> bool {
     std::str::from_utf8(text).is_ok_and(|text| {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        !text.contains(|c: char| c.is_ascii_control() && !c.is_ascii_whitespace())
+        let mut insides = text
+            .split("-----BEGIN ")
+            .skip(1)
+            .filter_map(|rest| rest.split("-----END ").next());
+        // For openssl, an empty line ends headers.
+        insides.all(|inside| inside.lines().all(|line| !line.trim().is_empty()))
+            && !text.contains(|c: char| c.is_ascii_control() && !c.is_ascii_whitespace())
             && is_read_by_go(text.as_bytes())
     })
 }

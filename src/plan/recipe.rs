@@ -342,6 +342,13 @@ fn refuse_choice_of_others(
             ),
             "let only root change that file and its directories, keep it readable for its component, and check what it says",
         ),
+        Some(Chosen::Subject(file)) => (
+            format!(
+                "has another subject than the layout gives it, and another account can change {}",
+                quoted_path(file)
+            ),
+            "check that the certificate is the component's own, and let only root change that file and its directories; or leave it out with --skip",
+        ),
         Some(Chosen::Place(place)) => (
             format!(
                 "has files in {} that a user may have made to get the new key",

@@ -16,7 +16,6 @@
 //! An audit never has a private key, token or password.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::apply::journal::{self, Begin, RunEnd};
 use crate::apply::run_dir::{self, Run, RunError};
@@ -25,7 +24,7 @@ use crate::diagnose::finding;
 use crate::host::archive::{self, ArchiveError, Entry};
 use crate::host::fs::StoreError;
 use crate::host::journal_file;
-use crate::node::inventory::{Inventory, Scope};
+use crate::node::inventory::{Inventory, Node, Scope};
 use crate::node::profile::Profile;
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::{self, AuditKey, SignError, Signatures};
@@ -223,12 +222,9 @@ pub fn verify(bytes: &[u8], signer: Option<&[u8]>) -> Result<Verified, AuditErro
         return Err(invalid("it was packed again after it was signed"));
     }
     let plan: Option<NodeOfPlan> = serde_json::from_slice(&need("plan.json")?.bytes).ok();
-    let node = plan
-        .as_ref()
-        .and_then(|plan| plan.node["name"]["value"].as_str());
     Ok(Verified {
         run: begin.run.clone(),
-        node: node.map(str::to_owned),
+        node: plan.and_then(|plan| Some(plan.node.name?.value)),
         files: covered.len(),
         fingerprint: file_signature::fingerprint(&public)?,
         expected: match signer {
@@ -250,7 +246,7 @@ fn name(entry: &Entry) -> Option<&str> {
 /// The only part of a plan that [`verify`] reads.
 #[derive(Deserialize)]
 struct NodeOfPlan {
-    node: Value,
+    node: Node,
 }
 
 /// What a run recorded about the node.

@@ -73,11 +73,13 @@ fn an_earlier_plan_is_refused_also_if_the_last_one_could_not_be_recorded() {
             .join("var/lib/rescue-kit/digests/.newest-plan.new"),
     )
     .unwrap();
-    node.run(&["plan", "--out", path]).exits(3);
+    node.run(&["plan", "--out", path])
+        .exits(3)
+        .says("cannot record the plan as its last one");
     fs::write(&plan, earlier).unwrap();
     node.run(&["apply", path, "--yes"])
         .exits(5)
-        .says("--sha256 DIGEST");
+        .says("is an earlier plan");
 }
 
 #[test]

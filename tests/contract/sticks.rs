@@ -588,8 +588,11 @@ fn a_due_ca_that_the_stick_does_not_renew_is_named_unless_it_is_left_out() {
 #[test]
 fn the_owner_of_a_kubeconfig_gets_no_expired_credential_of_another_renewed() {
     let script = r#"own=$pki/../scheduler.conf; cat "$pki/../super-admin.conf" >"$own"; chown 997 "$own"
-        rk run --yes --only scheduler.conf --now "$(date -u -d '400 days' +%FT%TZ)"
-        sed -n 's/.*client-certificate-data: //p' "$own" | base64 -d | openssl x509 -noout -subject | grep -x 'subject=CN = system:kube-scheduler'"#;
+        export RESCUE_KIT_NOW="$(date -u -d '400 days' +%FT%TZ)"
+        refused 'has another subject than the layout gives it' run --yes
+        refused 'has another subject than the layout gives it' csr generate --out stick/cp1
+        chown 997 "$pki/../controller-manager.conf"; rk run --yes --skip scheduler.conf
+        chown 0 "$own"; rk run --yes"#;
     with_stick("ext4", script);
 }
 
@@ -607,7 +610,8 @@ fn a_ca_file_in_which_openssl_finds_another_certificate_is_refused() {
     let script = r#"mkdir copy; true=$pki/front-proxy-ca.crt
         indented() { printf ' '; cat "$pki/ca.crt"; sed '1s/$/\v/' "$true"; }
         binary() { openssl x509 -in "$true" -outform der; echo; cat "$pki/ca.crt"; }
-        for make in indented binary; do
+        empty_line() { sed 3G "$pki/ca.crt"; cat "$true"; }
+        for make in indented binary empty_line; do
             $make >copy/ca.crt
             refused 'is not plain PEM text' run --ca-from copy --check
             refused 'is not plain PEM text' ca rotate trust --from copy --check
@@ -627,6 +631,7 @@ fn an_earlier_answer_for_the_same_key_is_not_installed_again() {
         ask 5 200d; rk csr install stick/5 --yes
         ask 9 100d; mv stick/9/apiserver.crt .; cp stick/1/apiserver.crt stick/9
         refused 'is older than the installed certificate' csr install stick/9 --yes
+        rm "$pki/apiserver.crt"; refused 'was installed before' csr install stick/9 --yes
         mv apiserver.crt stick/9; rk csr install stick/9 --yes"#;
     with_stick("ext4", script);
 }

@@ -476,7 +476,7 @@ fn an_answer_that_a_run_replaced_is_not_installed_again_and_its_key_is_pruned() 
         .exits(0);
     trip.install(&[])
         .exits(5)
-        .says("has a key that was installed before");
+        .says("or its key, was installed before");
     trip.node.run(&["runs", "prune", "--keep", "0"]).exits(0);
     let requests = trip.node.path("/var/lib/rescue-kit/requests");
     assert_eq!(fs::read_dir(requests).unwrap().count(), 0);

@@ -1,6 +1,6 @@
 //! Reads signed certificates from a folder or a text, checks each against this node's request, and passes them to the planner.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::diagnose::finding::{Code, Finding, Severity};
@@ -12,7 +12,6 @@ use crate::ops::csr::{CsrError, PEM_LIMIT, Pending};
 use crate::ops::target::Target;
 use crate::pki::cert::Cert;
 use crate::pki::crypto::{self, Signer};
-use crate::pki::digest::Digest;
 use crate::pki::key::PrivateKey;
 use crate::pki::name::is_id;
 use crate::pki::utc::Utc;
@@ -61,13 +60,13 @@ pub fn answers(
         return Err(CsrError::NoAnswers(name.to_path_buf()));
     }
     let pending = csr::pending(target)?;
-    let used = csr::used_keys(target, None)?;
+    let used = csr::installed_answers(target, None)?;
     let (mut certs, mut refusals) = (BTreeMap::new(), Vec::new());
     for id in &ids {
         match given(files, id, &pending, &inventory) {
             Ok(Ok(given)) if is_replaced(id, &given, &used, &inventory) => {
                 let why = format!(
-                    "{id}.crt has a key that was installed before, and replaced or lost since"
+                    "{id}.crt, or its key, was installed before, and replaced or lost since"
                 );
                 let hint = "remove it from the folder; for a new request: rescue-kit csr generate --out DIR";
                 refusals.push(refusal(id, &why, hint));
@@ -135,12 +134,19 @@ fn open_requests<'a>(
     Ok(open)
 }
 
-/// Whether an answer would bring back a former key, which may have leaked.
-fn is_replaced(id: &str, given: &Given, used: &BTreeSet<Digest>, inventory: &Inventory) -> bool {
-    let in_place = inventory.credential(id).and_then(|one| one.key.present());
-    given.chain.first().is_some_and(|leaf| {
-        used.contains(&Digest::of(&leaf.spki))
-            && in_place.is_none_or(|key| key.public != leaf.key_digest())
+/// Whether an answer would bring back a former key, which may have leaked, or a certificate that a later request was to replace.
+fn is_replaced(id: &str, given: &Given, used: &[Cert], inventory: &Inventory) -> bool {
+    let (Some(leaf), Some(in_place)) = (given.chain.first(), inventory.credential(id)) else {
+        return false;
+    };
+    let has_key = in_place
+        .key
+        .present()
+        .is_some_and(|key| key.public == leaf.key_digest());
+    let is_in_place = in_place.cert() == Some(leaf);
+    used.iter().any(|old| {
+        old.spki == leaf.spki && !has_key
+            || !is_in_place && (old == leaf || old.is_signed_again(leaf))
     })
 }
 

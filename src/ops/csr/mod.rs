@@ -21,6 +21,7 @@ use crate::observe::Depth;
 use crate::ops::failure::RescueError;
 use crate::ops::runs;
 use crate::ops::target::Target;
+use crate::pki::cert::Cert;
 use crate::pki::crypto::CryptoError;
 use crate::pki::csr::RequestError;
 use crate::pki::digest::Digest;
@@ -190,15 +191,21 @@ fn is_installed(entry: &Entry, inventory: &Inventory) -> bool {
     certs.any(|cert| entry.has_key_of(cert))
 }
 
-/// The digests of the public keys whose answers a run has installed, unless it was rolled back.
+/// The digests of the public keys of [`installed_answers`].
 fn used_keys(target: &Target, since: Option<Utc>) -> Result<BTreeSet<Digest>, CsrError> {
+    let answers = installed_answers(target, since)?.into_iter();
+    Ok(answers.map(|leaf| Digest::of(&leaf.spki)).collect())
+}
+
+/// The answers that a run has installed, unless it was rolled back.
+fn installed_answers(target: &Target, since: Option<Utc>) -> Result<Vec<Cert>, CsrError> {
     let names = runs::run_names(target)?.into_iter();
     let all = names.filter_map(|name| runs::open_run(target, &name).ok());
     let done = all.filter(|run| journal::end(run.records()) == Some(RunEnd::Done));
     let done = done.filter(|run| Some(run.plan.at) >= since);
     let stages = done.flat_map(|run| run.plan.phases.stage);
     Ok(stages
-        .filter_map(|stage| Some(Digest::of(&stage.recipe.given.first()?.spki)))
+        .filter_map(|stage| stage.recipe.given.into_iter().next())
         .collect())
 }
 
