@@ -106,7 +106,10 @@ impl<'a> Patience<'a> {
                 "could not be checked, because no administrator's credential may look: {text}"
             )));
         }
-        let hint = proof::remedy(&kube, &text).unwrap_or_default();
+        let hint = match why {
+            GateError::Kube(refusal) => proof::remedy(&kube, refusal).unwrap_or_default(),
+            _ => String::new(),
+        };
         Some(Early::Failed(GateError::Refused { text, hint }))
     }
 }

@@ -63,40 +63,45 @@ fn round_trip(kube: &Kube, node: &str) -> Vec<Check> {
     let (written, refusal) = answered(CheckKind::Write, "one that is read back", write(kube, node));
     let refused = refusal.flatten().map(|refusal| {
         let why = with_causes(&refusal);
-        let hint = remedy(kube, &why).unwrap_or_default();
+        let hint = remedy(kube, &refusal).unwrap_or_default();
         Check::new(CheckKind::Admission, "new objects", Some(why)).with_hint(hint)
     });
     std::iter::once(written).chain(refused).collect()
 }
 
-/// Objects by which a cluster refuses requests: the path of the list, and the name of the kind for kubectl.
-const REFUSERS: [(&str, &str); 4] = [
-    (WEBHOOKS[0], "validatingwebhookconfiguration"),
-    (WEBHOOKS[1], "mutatingwebhookconfiguration"),
+const OF_WEBHOOK: &[&str] = &[
+    "admission webhook \"",
+    "Internal error occurred: failed calling webhook \"",
+];
+
+/// Objects by which a cluster refuses requests: the path of the list, the name of the kind for kubectl, and how the refusal begins.
+const REFUSERS: [(&str, &str, &[&str]); 4] = [
+    (WEBHOOKS[0], "validatingwebhookconfiguration", OF_WEBHOOK),
+    (WEBHOOKS[1], "mutatingwebhookconfiguration", OF_WEBHOOK),
     (
         "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies",
         "validatingadmissionpolicy",
+        &["ValidatingAdmissionPolicy '"],
     ),
     (
         "/api/v1/namespaces/kube-system/resourcequotas",
         "resourcequota -n kube-system",
+        &["exceeded quota: ", "status unknown for quota: "],
     ),
 ];
 
 /// The commands that save the object which refused a request and take it out of the way. The API server's message names it, or
 /// one of its webhooks.
-pub(crate) fn remedy(kube: &Kube, message: &str) -> Option<String> {
-    let message = of_api_server(message);
-    REFUSERS.iter().find_map(|(path, kind)| {
+pub(crate) fn remedy(kube: &Kube, refusal: &KubeError) -> Option<String> {
+    let KubeError::Status { message, .. } = refusal else {
+        return None;
+    };
+    REFUSERS.iter().find_map(|(path, kind, openings)| {
+        let named = openings.iter().find_map(|opening| named(message, opening))?;
         let listed = kube.get(path).ok()?;
-        let is_named = |name: &Value| {
-            let name = name.as_str().unwrap_or_default();
-            let quoted = [format!("\"{name}\""), format!("'{name}'"), format!("quota: {name},")];
-            !name.is_empty() && quoted.iter().any(|quoted| message.contains(quoted))
-        };
-        let found = items(&listed).find(|item| {
-            let hooks = item["webhooks"].as_array().into_iter().flatten();
-            is_named(&item["metadata"]["name"]) || hooks.into_iter().any(|hook| is_named(&hook["name"]))
+        let found = items(&listed).find(|item| match item["webhooks"].as_array() {
+            Some(hooks) => hooks.iter().any(|hook| hook["name"] == named),
+            None => item["metadata"]["name"] == named,
         })?;
         let name = quoted(&text(&found["metadata"]["name"]));
         Some(format!(
@@ -106,12 +111,15 @@ pub(crate) fn remedy(kube: &Kube, message: &str) -> Option<String> {
     })
 }
 
-/// The part of a refusal that the API server wrote. After its name, a webhook can say anything, such as the name of another one.
-fn of_api_server(message: &str) -> &str {
-    let rest = message
-        .split_once("webhook \"")
-        .and_then(|(_, rest)| rest.split_once('"'));
-    &message[..message.len() - rest.map_or(0, |(_, rest)| rest.len())]
+/// The name behind the words with which the API server begins a refusal. A webhook can choose all that follows, such as other names.
+fn named<'a>(message: &'a str, opening: &str) -> Option<&'a str> {
+    let forbidden = message.split_once(" is forbidden: ");
+    // Such as `configmaps "name"`.
+    let forbidden = forbidden.filter(|(object, _)| object.matches(' ').count() <= 1);
+    let rest = forbidden
+        .map_or(message, |(_, rest)| rest)
+        .strip_prefix(opening)?;
+    rest.split(['"', '\'', ',']).next()
 }
 
 /// Reads one line of a static pod's log, which the API server must fetch from this node's kubelet.
@@ -255,6 +263,14 @@ mod tests {
     #[test]
     fn a_webhook_does_not_choose_what_the_hint_deletes() {
         let said = r#"admission webhook "own" denied the request: webhook "other""#;
-        assert_eq!(of_api_server(said), r#"admission webhook "own""#);
+        assert_eq!(named(said, OF_WEBHOOK[0]), Some("own"));
+        let quota = r#"configmaps "a" is forbidden: exceeded quota: own, requested"#;
+        assert_eq!(named(quota, "exceeded quota: "), Some("own"));
+        for start in [
+            r#"ConfigMap "a" is invalid: Invalid value: ""#,
+            r#"admission webhook "own" denied: "#,
+        ] {
+            assert_eq!(named(&format!("{start}{quota}"), "exceeded quota: "), None);
+        }
     }
 }
