@@ -294,7 +294,7 @@ fn from_unit(reader: &Reader, id: &str, unit: &str, facts: &mut Facts) -> Result
     if reader.is_live() && !texts.is_empty() && systemd::is_running() {
         let is_new = |flag: &str| facts.first(&format!("flag:{id}:{flag}")).is_none();
         let pid = || systemd::show(unit).map_or(0, |unit| unit.pid);
-        let flags = running(reader, pid, &service, is_new)?;
+        let flags = running(reader, pid, &service, is_new);
         add(facts, id, flags, &format!("of the running {unit}"));
     }
     Ok(())
@@ -318,34 +318,41 @@ fn running(
     main_pid: impl Fn() -> u32,
     service: &Service,
     is_new: impl Fn(&str) -> bool,
-) -> Result<Flags, StoreError> {
+) -> Flags {
     let pid = main_pid();
     let has_account = service
         .user
         .as_deref()
         .is_some_and(|user| !matches!(user, "root" | "0"));
     // First, because an account can also make the reader of its command line wait for ever.
-    if has_account || !is_of_root(reader, pid)? {
-        return Ok(Flags::new());
+    if has_account || !is_of_root(reader, pid) {
+        return Flags::new();
     }
-    let line = reader.kernel(Path::new(&format!("/proc/{pid}/cmdline")))?;
+    let line = reader
+        .kernel(Path::new(&format!("/proc/{pid}/cmdline")))
+        .unwrap_or_default();
     let mut flags = service.running(line.as_bytes());
     flags.retain(|(flag, _)| is_new(flag));
     // A unit that exits in a loop leaves its numbers to the processes of users.
-    let counts = !flags.is_empty() && is_of_root(reader, pid)? && main_pid() == pid;
-    Ok(if counts { flags } else { Flags::new() })
+    let counts = !flags.is_empty() && is_of_root(reader, pid) && main_pid() == pid;
+    if counts { flags } else { Flags::new() }
 }
 
 /// Whether root started the program of a process. `sudo` has root's ids, too, whoever started it, but also `AT_SECURE` (`getauxval(3)`).
-fn is_of_root(reader: &Reader, pid: u32) -> Result<bool, StoreError> {
+fn is_of_root(reader: &Reader, pid: u32) -> bool {
     const AT_SECURE: usize = 23;
-    let status = reader.kernel(Path::new(&format!("/proc/{pid}/status")))?;
-    let vector = reader.glance(Path::new(&format!("/proc/{pid}/auxv")))?;
+    let status = reader
+        .kernel(Path::new(&format!("/proc/{pid}/status")))
+        .unwrap_or_default();
+    // That of a process which is exiting cannot be read.
+    let vector = reader
+        .glance(Path::new(&format!("/proc/{pid}/auxv")))
+        .unwrap_or(Observed::Absent);
     let plain = [AT_SECURE.to_ne_bytes(), 0usize.to_ne_bytes()].concat();
     let is_plain = vector
         .present()
         .is_some_and(|(_, bytes)| bytes.chunks(plain.len()).any(|entry| entry == plain));
-    Ok(is_plain && status.lines().any(|line| line == "Uid:\t0\t0\t0\t0"))
+    is_plain && status.lines().any(|line| line == "Uid:\t0\t0\t0\t0")
 }
 
 /// What the names of flags with secrets contain, such as `token` and `etcd-s3-secret-key` of k3s.
@@ -447,8 +454,12 @@ pub(super) fn from_kubeconfigs(credentials: &[CredentialState], facts: &mut Fact
 }
 
 /// Adds the node's name, from the first of: the tenant of Secrets, the kubelet's flag or certificate, etcd's flag or certificate,
-/// the hostname.
-pub(super) fn node_name(credentials: &[CredentialState], facts: &mut Facts) {
+/// the hostname. An account could put any name into a certificate of its own.
+pub(super) fn node_name(
+    credentials: &[CredentialState],
+    is_roots: impl Fn(&CredentialState) -> bool,
+    facts: &mut Facts,
+) {
     let flag = |facts: &Facts, key: &str| facts.first(key).cloned();
     let mut candidates = Vec::new();
     if let Some(fact) = flag(facts, "fact:tenant") {
@@ -459,7 +470,7 @@ pub(super) fn node_name(credentials: &[CredentialState], facts: &mut Facts) {
     }
     for credential in credentials
         .iter()
-        .filter(|one| one.id.contains(KUBELET) && !one.signer.is_empty())
+        .filter(|one| one.id.contains(KUBELET) && !one.signer.is_empty() && is_roots(one))
     {
         let cn = credential
             .cert()
@@ -477,7 +488,7 @@ pub(super) fn node_name(credentials: &[CredentialState], facts: &mut Facts) {
         if let Some(cn) = credential
             .cert()
             .and_then(|c| c.subject.common_name())
-            .filter(|_| etcd)
+            .filter(|_| etcd && is_roots(credential))
         {
             candidates.push((cn, format!("common name in {}", credential.id)));
         }
@@ -580,10 +591,10 @@ mod tests {
             std::fs::write(at.join("status"), format!("Uid:\t{uid}\t0\t0\t0\n")).unwrap();
             let pid = std::cell::Cell::new(7);
             let flags = running(&reader, || pid.replace(later), &service, |_| true);
-            assert_eq!(flags.unwrap().len(), count, "{uid} {secure} {later}");
+            assert_eq!(flags.len(), count, "{uid} {secure} {later}");
         }
         let of_account = Service::read("etcd", &[b"[Service]\nUser=etcd\n"]);
-        assert_eq!(running(&reader, || 7, &of_account, |_| true).unwrap(), []);
+        assert_eq!(running(&reader, || 7, &of_account, |_| true), []);
     }
 
     #[test]
@@ -591,6 +602,6 @@ mod tests {
         let disk = crate::host::fs::Disk::open(Path::new("/")).unwrap();
         let reader = Reader::new(&disk, &crate::observe::KnownFlags::default());
         let is_root = rustix::process::geteuid().is_root();
-        assert_eq!(is_of_root(&reader, std::process::id()).unwrap(), is_root);
+        assert_eq!(is_of_root(&reader, std::process::id()), is_root);
     }
 }

@@ -134,7 +134,7 @@ pub fn observe(
         &mut authorities,
     )?;
     facts::from_kubeconfigs(&credentials, &mut facts);
-    facts::node_name(&credentials, &mut facts);
+    facts::node_name(&credentials, |one| writers.is_roots(one), &mut facts);
     for credential in credentials.iter_mut().filter(|one| one.signer.is_empty()) {
         find_signer(credential, &authorities, writers);
     }
@@ -160,8 +160,9 @@ pub fn observe(
             let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
             credential.may_be_planted = writers.may_be_planted(credential, ca, key_owner);
             let chosen = writers.chosen(credential, ca, &reader, profile);
-            credential.chosen =
-                chosen.or_else(|| writers.borrowed(credential, ca, key_owner, (profile, &facts)));
+            credential.chosen = chosen.or_else(|| {
+                writers.borrowed(credential, ca, key_owner, (profile, &facts, &authorities))
+            });
         }
     }
     let name = facts.first("fact:node-name").cloned();

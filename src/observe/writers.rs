@@ -7,10 +7,11 @@ use crate::host::fs::rights::NOBODY;
 use crate::host::fs::{Disk, Rights};
 use crate::node::facts::Facts;
 use crate::node::inventory::{AuthorityState, Chosen, CredentialState};
-use crate::node::profile::{Profile, Role, source};
+use crate::node::profile::{ETCD_CAS, Profile, source};
 use crate::observe::reader::Reader;
 use crate::pki::cert::Cert;
 use crate::pki::crypto;
+use crate::pki::name::Name;
 
 #[derive(Clone, Copy)]
 pub(super) struct Writers<'a> {
@@ -27,6 +28,14 @@ impl Writers<'_> {
     /// Whether another account than root can change or create a file.
     fn has_other(self, path: &Path) -> bool {
         matches!(self.of(path), Some(Rights::User { .. }))
+    }
+
+    /// Whether only root can change the file of a certificate.
+    pub(super) fn is_roots(self, leaf: &CredentialState) -> bool {
+        let file = leaf
+            .files()
+            .map_or_else(|| leaf.path().as_path(), |(cert, _)| cert);
+        !self.has_other(file)
     }
 
     /// Whether the account that can change the first file, if there is one, can also change the second.
@@ -132,12 +141,12 @@ impl Writers<'_> {
         leaf: &CredentialState,
         ca: &AuthorityState,
         key_owner: Option<u32>,
-        (profile, facts): (&Profile, &Facts),
+        (profile, facts, all): (&Profile, &Facts, &[AuthorityState]),
     ) -> Option<Chosen> {
         let subject = &leaf.cert().filter(|_| is_proved(leaf, ca))?.subject;
         let file = self.file_of_account(leaf, ca, key_owner)?;
         let is_own = source::is_subject(subject, &leaf.id, profile, facts)
-            || opens_only_etcd(leaf, ca, profile);
+            || opens_only_etcd(subject, ca, all);
         (!is_own).then(|| Chosen::Subject(file.to_path_buf()))
     }
 
@@ -217,15 +226,16 @@ impl Writers<'_> {
     }
 }
 
-/// Whether etcd uses a certificate, and its CA signs for no administrator. Installers choose their own subjects for these.
-fn opens_only_etcd(leaf: &CredentialState, ca: &AuthorityState, profile: &Profile) -> bool {
-    let etcd = profile.with_role(Role::Etcd);
-    let mut admins = profile
-        .admin
-        .iter()
-        .filter_map(|id| profile.credential.get(id));
-    etcd.is_some_and(|etcd| etcd.uses.contains_key(&leaf.id))
-        && !admins.any(|admin| ca.is(&admin.signer))
+/// Whether a subject logs in nowhere but at etcd. Installers choose their own subjects there. The users and groups of Kubernetes have a colon.
+fn opens_only_etcd(subject: &Name, ca: &AuthorityState, all: &[AuthorityState]) -> bool {
+    let key = |ca: &AuthorityState| ca.cert().map(Cert::key_digest);
+    let same = all.iter().filter(|other| key(other) == key(ca));
+    let mut ids = same.flat_map(|ca| ca.aliases.iter().chain([&ca.id]));
+    let mut names = subject
+        .organizations()
+        .into_iter()
+        .chain(subject.common_name());
+    ids.all(|id| ETCD_CAS.contains(&id.as_str())) && !names.any(|name| name.contains(':'))
 }
 
 /// Whether the CA signed a certificate, and its key is there.

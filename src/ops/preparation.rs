@@ -249,10 +249,10 @@ mod tests {
             started_ns: 0,
         };
         live.consumers.push(Running {
-            is_starting: false,
             id: "kube-scheduler".to_owned(),
             identity: Observed::Present(process),
             state: String::new(),
+            is_starting: false,
         });
         assert_eq!(baseline(&profile, &live), [lease]);
     }

@@ -242,7 +242,9 @@ fn origin(
         None => Vouched::Nothing,
     };
     let own = own.filter(|_| vouched != Vouched::Nothing);
-    let keeps_subject = vouched == Vouched::All || policy.rotation.is_some();
+    // In a rotation, the former CA has signed it.
+    let is_proved = credential.anchor.is_some() && credential.pairs() == Some(true);
+    let keeps_subject = vouched == Vouched::All || policy.rotation.is_some() && is_proved;
     match (own, over.filter(|t| rewrites(t))) {
         (Some(old), None) if credential.flaw.is_none() && keeps_subject => {
             Ok((Origin::Old(Box::new(old.clone())), Vec::new()))
@@ -347,7 +349,7 @@ fn refuse_choice_of_others(
                 "has another subject than the layout gives it, and another account can change {}",
                 quoted_path(file)
             ),
-            "check that the certificate is the component's own, and let only root change that file and its directories; or leave it out with --skip",
+            "replace that file by a copy that only root can change, also by its directories, and check that the copy has the component's own certificate",
         ),
         Some(Chosen::Place(place)) => (
             format!(

@@ -363,7 +363,7 @@ fn in_namespaces(access: &Access, pods: &[String]) -> Vec<Other> {
     others
 }
 
-/// The mounts of a process in root's user namespace. In another one, any account can make so many that the kernel needs hours to list them.
+/// The mounts of a process in root's user namespace. In another one, any account can make so many that the kernel lists them for a very long time.
 fn listed_mounts(pid: &str) -> Option<String> {
     // First, because the open file stays with this mount namespace if the process leaves it.
     let file = fs::File::open(format!("/proc/{pid}/mountinfo")).ok()?;
