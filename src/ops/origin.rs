@@ -113,7 +113,10 @@ pub fn record_newest(target: &Target, kind: Kind, digest: Digest) {
 /// The warning for a file that [`record_newest`] could not record, as on a disk that is read-only.
 pub fn unrecorded(target: &Target, kind: Kind, digest: Digest) -> Option<String> {
     let noun = kind.noun();
-    is_superseded(target, kind, digest).unwrap_or(false).then(|| {
+    let is_last = || {
+        Ok::<_, StoreError>(is_recorded(target, digest)? && !is_superseded(target, kind, digest)?)
+    };
+    (!is_last().unwrap_or(false)).then(|| {
         format!("this node cannot record the {noun} as its last one, and may take an earlier one for it; use it only with --sha256 {digest}")
     })
 }

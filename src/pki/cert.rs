@@ -74,7 +74,9 @@ pub enum CertError {
     /// OpenSSL's `TRUSTED CERTIFICATE`. No Kubernetes component reads it.
     #[error("holds a trusted certificate, which only openssl reads")]
     Trusted,
-    #[error("is not plain PEM text, so other programs may find other certificates in it")]
+    #[error(
+        "is not plain PEM text: with blanks, empty lines or binary data, openssl may show another certificate"
+    )]
     Ambiguous,
     #[error("holds a certificate whose {part} is malformed")]
     Malformed { part: &'static str },

@@ -98,17 +98,17 @@ pub fn is_read_by_go(text: &[u8]) -> bool {
 
 /// Whether openssl finds the same blocks as [`blocks`]. It skips what Go skips, and would also read DER before them.
 pub fn is_plain(text: &[u8]) -> bool {
-    std::str::from_utf8(text).is_ok_and(|text| {
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let mut insides = text
-            .split("-----BEGIN ")
-            .skip(1)
-            .filter_map(|rest| rest.split("-----END ").next());
-        // For openssl, an empty line ends headers.
-        insides.all(|inside| inside.lines().all(|line| !line.trim().is_empty()))
-            && !text.contains(|c: char| c.is_ascii_control() && !c.is_ascii_whitespace())
-            && is_read_by_go(text.as_bytes())
-    })
+    let text = String::from_utf8_lossy(text);
+    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    let blocks = text.split("-----BEGIN ").skip(1);
+    let mut lines = blocks
+        .filter_map(|rest| rest.split("-----END ").next())
+        .flat_map(str::lines);
+    // For openssl, an empty line ends headers, and many blanks make one.
+    lines.all(|line| {
+        line.ends_with("-----") || !line.is_empty() && !line.contains(char::is_whitespace)
+    }) && !text.contains(|c: char| c.is_ascii_control() && !c.is_ascii_whitespace())
+        && is_read_by_go(text.as_bytes())
 }
 
 /// A line without the white space that Go ignores at its end.

@@ -210,6 +210,9 @@ pub fn verify(bytes: &[u8], signer: Option<&[u8]>) -> Result<Verified, AuditErro
         return Err(invalid("its files are not those that SHA256SUMS names"));
     }
     let text = String::from_utf8_lossy(&need("timeline.jsonl")?.bytes).into_owned();
+    if text.lines().nth(MOST_RECORDS).is_some() {
+        return Err(invalid("its timeline is longer than that of any run"));
+    }
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     let records = journal::read(&lines).map_err(|why| invalid(&format!("the timeline: {why}")))?;
     let begin = journal::begin(&records).ok_or_else(|| invalid("the timeline has no beginning"))?;
@@ -237,6 +240,9 @@ pub fn verify(bytes: &[u8], signer: Option<&[u8]>) -> Result<Verified, AuditErro
         verdict: journal::end(&records),
     })
 }
+
+/// A run has some hundred records. Anybody can sign an audit with millions, which would take gigabytes.
+const MOST_RECORDS: usize = 100_000;
 
 /// The name of a file in the audit's directory.
 fn name(entry: &Entry) -> Option<&str> {

@@ -241,7 +241,7 @@ fn fingerprint(id: &str, der: &[u8]) -> String {
         |_| "a public key".to_owned(),
         |cert| cert.subject.to_string(),
     );
-    format!("for {id}: SHA-256 {} ({what:.60})", Digest::of(der))
+    format!("for {}: SHA-256 {} ({what:.60})", word(id), Digest::of(der))
 }
 
 /// What the node trusts already for a CA or key pair, in PEM.

@@ -597,6 +597,28 @@ fn the_owner_of_a_kubeconfig_gets_no_expired_credential_of_another_renewed() {
 }
 
 #[test]
+fn etcds_account_gets_its_own_subjects_renewed_but_none_of_kubernetes() {
+    let script = r#"export RESCUE_KIT_NOW="$(date -u -d '400 days' +%FT%TZ)"; own=$pki/etcd/healthcheck-client
+        issue() { openssl req -x509 -key "$own.key" -CA "$pki/etcd/ca.crt" -CAkey "$pki/etcd/ca.key" -subj "$1" -addext basicConstraints=CA:FALSE -out "$own.crt"; }
+        issue /CN=etcd-admin-cp1; chown 998 "$own.crt"; rk run --only etcd-healthcheck-client --check
+        issue /O=system:masters/CN=admin; refused 'has another subject' run --only etcd-healthcheck-client --check
+        cp "$pki"/ca.crt "$pki"/ca.key "$pki/etcd"; issue /CN=alice; refused 'has another subject' run --only etcd-healthcheck-client --check"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_certificate_that_no_ca_signed_chooses_neither_the_nodes_name_nor_a_subject() {
+    let script = r#"forge() { openssl req -x509 -newkey rsa:2048 -nodes -subj "$1" -addext basicConstraints=CA:FALSE -keyout "$2" -out "$3"; }
+        rk ca rotate begin ca --out new --yes; rk ca rotate trust --from new --yes
+        own=$pki/apiserver-kubelet-client; forge /O=system:masters/CN=chosen "$own.key" "$own.crt"
+        rk ca rotate sign --from new --yes; openssl x509 -in "$own.crt" -noout -subject | grep kube-apiserver-kubelet-client
+        own=$(realpath root/var/lib/kubelet/pki/kubelet-client-2*.pem | tail -n 1); : >root/var/lib/kubelet/kubeadm-flags.env
+        forge /O=system:nodes/CN=system:node:victim key cert; cat cert key >"$own"; chown 997 "$own"
+        rk plan | grep '^cp1 '"#;
+    with_stick("ext4", script);
+}
+
+#[test]
 fn a_stick_with_only_an_unused_ca_does_not_hide_the_due_one() {
     let script = r#"export RESCUE_KIT_NOW="$(date -u -d '3640 days' +%FT%TZ)"
         rm -r "$pki"/etcd "$pki"/../manifests/etcd.yaml "$pki"/apiserver-etcd-client.*; sed -i /--etcd-/d "$pki"/../manifests/kube-apiserver.yaml
@@ -611,7 +633,9 @@ fn a_ca_file_in_which_openssl_finds_another_certificate_is_refused() {
         indented() { printf ' '; cat "$pki/ca.crt"; sed '1s/$/\v/' "$true"; }
         binary() { openssl x509 -in "$true" -outform der; echo; cat "$pki/ca.crt"; }
         empty_line() { sed 3G "$pki/ca.crt"; cat "$true"; }
-        for make in indented binary empty_line; do
+        padded() { sed "1s/$/$(printf %300s)/" "$pki/ca.crt"; cat "$true"; }
+        { printf 'M\374ller\r\n'; sed 's/$/\r/' "$true"; } >honest.crt; rk ca bundle honest.crt
+        for make in indented binary empty_line padded; do
             $make >copy/ca.crt
             refused 'is not plain PEM text' run --ca-from copy --check
             refused 'is not plain PEM text' ca rotate trust --from copy --check
@@ -630,9 +654,12 @@ fn an_earlier_answer_for_the_same_key_is_not_installed_again() {
         ask 1 300d; rk csr install stick/1 --yes
         ask 5 200d; rk csr install stick/5 --yes
         ask 9 100d; mv stick/9/apiserver.crt .; cp stick/1/apiserver.crt stick/9
-        refused 'is older than the installed certificate' csr install stick/9 --yes
+        refused 'is older than the newest request' csr install stick/9 --yes
+        rm "$pki/apiserver.crt"; refused 'is older than the newest request' csr install stick/9 --yes
+        mv apiserver.crt stick/9; rk csr install stick/9 --yes
         rm "$pki/apiserver.crt"; refused 'was installed before' csr install stick/9 --yes
-        mv apiserver.crt stick/9; rk csr install stick/9 --yes"#;
+        ask 10 90d; rk csr generate --only apiserver --out stick/new --now "$(date -u -d '11 days' +%FT%TZ)"
+        refused 'is older than the newest request' csr install stick/10 --yes"#;
     with_stick("ext4", script);
 }
 

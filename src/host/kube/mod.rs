@@ -202,7 +202,7 @@ impl Kube {
             match page["metadata"]["continue"].as_str() {
                 None | Some("") => return Ok(()),
                 Some(token) if token.len() <= LONGEST_TOKEN && tokens.insert(token.to_owned()) => {
-                    token.clone_into(&mut next)
+                    token.clone_into(&mut next);
                 },
                 // A token repeats behind names that are not UTF-8, which a worker can give to its requests (seen with Kubernetes 1.37).
                 Some(_) => break,

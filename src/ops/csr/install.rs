@@ -240,10 +240,12 @@ fn given(
             return Ok(Err(refusals.collect()));
         },
     };
-    if in_place.is_some_and(|old| is_earlier(&chain[0], old, pending.manifest.at)) {
+    let key = inventory.credential(id).and_then(|one| one.key.present());
+    let reuses = key.is_some_and(|key| key.public == chain[0].key_digest());
+    if reuses && (answered > 0 || is_earlier(&chain[0], in_place, pending.manifest.at)) {
         return refuse(
-            "is older than the installed certificate, which has the same key",
-            "have the request signed again, or create one with a new key: rescue-kit csr generate --out DIR",
+            "has the installed key, and is older than the newest request",
+            "have the newest request signed, or create one with a new key: rescue-kit csr generate --out DIR",
         );
     }
     let answer = Answer {
@@ -256,11 +258,13 @@ fn given(
 }
 
 /// Whether an answer to a request that reuses its key was kept from an earlier one. A CA may date a certificate back by a day or two.
-fn is_earlier(leaf: &Cert, installed: &Cert, asked: Utc) -> bool {
-    leaf.spki == installed.spki
-        && leaf.not_before < installed.not_before
-        && installed.not_before <= asked
-        && (leaf.not_after < installed.not_after || leaf.not_before < asked.plus(-2 * Utc::DAY))
+fn is_earlier(leaf: &Cert, installed: Option<&Cert>, asked: Utc) -> bool {
+    let is_old = leaf.not_before < asked.plus(-2 * Utc::DAY);
+    installed.map_or(is_old, |installed| {
+        leaf.not_before < installed.not_before
+            && installed.not_before <= asked
+            && (is_old || leaf.not_after < installed.not_after)
+    })
 }
 
 /// Finds the certificate's key: the one generated with the request, else the installed one.
