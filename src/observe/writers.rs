@@ -32,10 +32,7 @@ impl Writers<'_> {
 
     /// Whether only root can change the file of a certificate.
     pub(super) fn is_roots(self, leaf: &CredentialState) -> bool {
-        let file = leaf
-            .files()
-            .map_or_else(|| leaf.path().as_path(), |(cert, _)| cert);
-        !self.has_other(file)
+        !self.has_other(cert_file(leaf))
     }
 
     /// Whether the account that can change the first file, if there is one, can also change the second.
@@ -144,10 +141,13 @@ impl Writers<'_> {
         (profile, facts, all): (&Profile, &Facts, &[AuthorityState]),
     ) -> Option<Chosen> {
         let subject = &leaf.cert().filter(|_| is_proved(leaf, ca))?.subject;
+        if source::is_subject(subject, &leaf.id, profile, facts)
+            || opens_only_etcd(subject, ca, all)
+        {
+            return None;
+        }
         let file = self.file_of_account(leaf, ca, key_owner)?;
-        let is_own = source::is_subject(subject, &leaf.id, profile, facts)
-            || opens_only_etcd(subject, ca, all);
-        (!is_own).then(|| Chosen::Subject(file.to_path_buf()))
+        Some(Chosen::Subject(file.to_path_buf()))
     }
 
     /// The file of a certificate, if an account without the CA's key can change it.
@@ -157,9 +157,7 @@ impl Writers<'_> {
         ca: &AuthorityState,
         key_owner: Option<u32>,
     ) -> Option<&'a Path> {
-        let file = leaf
-            .files()
-            .map_or_else(|| leaf.path().as_path(), |(cert, _)| cert);
+        let file = cert_file(leaf);
         let has_key = |uid| ca.key.present().is_some() && key_owner == Some(uid);
         matches!(self.of(file), Some(Rights::User { uid, .. }) if !has_key(uid)).then_some(file)
     }
@@ -224,6 +222,11 @@ impl Writers<'_> {
         let above = real.ancestors().skip(1).chain(file.ancestors().skip(1));
         above.filter(is_shared).last().map(Path::to_path_buf)
     }
+}
+
+fn cert_file(leaf: &CredentialState) -> &Path {
+    leaf.files()
+        .map_or_else(|| leaf.path().as_path(), |(cert, _)| cert)
 }
 
 /// Whether a subject logs in nowhere but at etcd. Installers choose their own subjects there. The users and groups of Kubernetes have a colon.

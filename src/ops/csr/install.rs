@@ -134,16 +134,18 @@ fn open_requests<'a>(
     Ok(open)
 }
 
+fn has_installed_key(id: &str, leaf: &Cert, inventory: &Inventory) -> bool {
+    let key = inventory.credential(id).and_then(|one| one.key.present());
+    key.is_some_and(|key| key.public == leaf.key_digest())
+}
+
 /// Whether an answer would bring back a former key, which may have leaked, or a certificate that a later request was to replace.
 fn is_replaced(id: &str, given: &Given, used: &[Cert], inventory: &Inventory) -> bool {
-    let (Some(leaf), Some(in_place)) = (given.chain.first(), inventory.credential(id)) else {
+    let Some(leaf) = given.chain.first() else {
         return false;
     };
-    let has_key = in_place
-        .key
-        .present()
-        .is_some_and(|key| key.public == leaf.key_digest());
-    let is_in_place = in_place.cert() == Some(leaf);
+    let has_key = has_installed_key(id, leaf, inventory);
+    let is_in_place = inventory.credential(id).and_then(CredentialState::cert) == Some(leaf);
     used.iter().any(|old| {
         old.spki == leaf.spki && !has_key
             || !is_in_place && (old == leaf || old.is_signed_again(leaf))
@@ -240,8 +242,7 @@ fn given(
             return Ok(Err(refusals.collect()));
         },
     };
-    let key = inventory.credential(id).and_then(|one| one.key.present());
-    let reuses = key.is_some_and(|key| key.public == chain[0].key_digest());
+    let reuses = has_installed_key(id, &chain[0], inventory);
     if reuses && (answered > 0 || is_earlier(&chain[0], in_place, pending.manifest.at)) {
         return refuse(
             "has the installed key, and is older than the newest request",
