@@ -28,6 +28,9 @@ pub const FORMAT: u16 = 1;
 
 const MANIFEST: &str = "manifest.json";
 
+/// The most JSON objects in a manifest. Each takes some hundred bytes of memory, however short it is.
+const MOST_OBJECTS: usize = 5 * archive::MAX_ENTRIES;
+
 /// How many levels of directories to include.
 const DEPTH: u8 = 8;
 
@@ -163,6 +166,10 @@ impl Backup {
         let manifest = files
             .remove(MANIFEST)
             .ok_or_else(|| foreign("it has no manifest"))?;
+        let mut objects = manifest.iter().filter(|byte| **byte == b'{');
+        if objects.nth(MOST_OBJECTS).is_some() {
+            return Err(foreign("its manifest has too many entries"));
+        }
         let manifest: Manifest = serde_json::from_slice(&manifest)
             .map_err(|error| BackupError::Foreign(json_fault(&error)))?;
         if manifest.format != FORMAT {
@@ -515,5 +522,26 @@ impl<'a> Collector<'a> {
             self.add_path(&directory.join(name), depth)?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manifest_with_countless_objects_is_not_parsed() {
+        let attributes = r#""a":{"":""},"#.repeat(MOST_OBJECTS);
+        let manifest = archive::Entry {
+            name: MANIFEST.to_owned(),
+            mode: 0o600,
+            bytes: format!(r#"{{"attributes":{{{attributes}"#)
+                .into_bytes()
+                .into(),
+        };
+        let mut packed = Vec::new();
+        archive::pack(&[manifest], Utc::from_unix(0), &mut packed).unwrap();
+        let error = Backup::unpack(&packed).err().unwrap();
+        assert!(error.to_string().ends_with("too many entries"), "{error}");
     }
 }

@@ -28,6 +28,16 @@ pub struct Seen {
     findings: Vec<Noted>,
 }
 
+impl Seen {
+    /// Drops what no comparison needs. A list of empty texts takes ten times its size in memory.
+    fn without_lists(mut self) -> Self {
+        for row in &mut self.certificates {
+            (row.sans, row.missing_sans, row.advised_sans, row.defects) = Default::default();
+        }
+        self
+    }
+}
+
 #[derive(Clone, Debug, Deserialize)]
 struct Noted {
     severity: Severity,
@@ -140,7 +150,8 @@ pub fn recorded(text: &[u8]) -> Result<Seen, String> {
     if let Ok(Failed { error }) = serde_json::from_slice(text) {
         return Err(shortened(&error.text));
     }
-    serde_json::from_slice(text).map_err(|error| {
+    let seen = serde_json::from_slice(text).map(Seen::without_lists);
+    seen.map_err(|error| {
         let text = String::from_utf8_lossy(text);
         match text.trim() {
             "" => "has no result".to_owned(),

@@ -45,7 +45,7 @@ pub enum EncryptionError {
     #[error(
         "trying its passphrase would take more than 1 GiB of memory; if you made it so, `age -d` can decrypt it"
     )]
-    TooSlow,
+    TooCostly,
     #[error("it is damaged")]
     Damaged(#[source] io::Error),
     #[error("it is not a file of age, or its header is damaged")]
@@ -154,7 +154,7 @@ impl Keys {
         encrypted.decrypt(keys).map_err(|error| match error {
             DecryptError::Io(source) => EncryptionError::Damaged(source),
             DecryptError::InvalidMac | DecryptError::InvalidHeader => EncryptionError::Header,
-            DecryptError::ExcessiveWork { .. } => EncryptionError::TooSlow,
+            DecryptError::ExcessiveWork { .. } => EncryptionError::TooCostly,
             _ if is_passphrase => EncryptionError::WrongPassphrase,
             _ => EncryptionError::WrongKey,
         })
@@ -175,12 +175,11 @@ pub fn is_encrypted(bytes: &[u8]) -> bool {
     bytes.starts_with(MAGIC)
 }
 
-/// Refuses a header of more than 64 KiB: the time to parse it grows with the square of its length.
+/// Refuses a header of more than 64 KiB or 1500 lines: the time to parse it grows with the square of their number.
 pub fn check_header(bytes: &[u8]) -> Result<(), EncryptionError> {
-    let has_end = bytes
-        .windows(5)
-        .take(64 << 10)
-        .any(|part| part == b"\n--- ");
+    let begin = &bytes[..bytes.len().min(64 << 10)];
+    let mut lines = begin.split(|byte| *byte == b'\n').take(1500);
+    let has_end = lines.any(|line| line.starts_with(b"--- "));
     has_end.then_some(()).ok_or(EncryptionError::Header)
 }
 
@@ -228,6 +227,13 @@ mod tests {
         *bytes.last_mut().unwrap() ^= 1;
         let mut reader = proof.decrypt(bytes.as_slice()).unwrap();
         reader.read_to_end(&mut Vec::new()).unwrap_err();
+    }
+
+    #[test]
+    fn a_header_with_countless_stanzas_is_not_parsed() {
+        let header = |stanzas| format!("age-encryption.org/v1\n{}--- ", "-> a\n\n".repeat(stanzas));
+        check_header(header(700).as_bytes()).unwrap();
+        check_header(header(2000).as_bytes()).unwrap_err();
     }
 
     #[test]

@@ -12,6 +12,10 @@ use crate::pki::utc::Utc;
 /// The largest result that is read, in bytes.
 const LIMIT: u64 = 8 << 20;
 
+/// The bytes of all results together. Each host gets an equal share, so that none keeps another from being read. That of 5000 hosts is
+/// three times the result of a control plane.
+const TOTAL: u64 = 256 << 20;
+
 /// Compares the hosts of a folder. A host is named after its file, without `.json`. Ignores hidden files and directories.
 pub fn fleet(folder: &Path, now: Utc) -> Result<Fleet, StoreError> {
     let folder = RunDir::on_host(folder)?;
@@ -21,6 +25,7 @@ pub fn fleet(folder: &Path, now: Utc) -> Result<Fleet, StoreError> {
     let names: Vec<OsString> = names
         .filter(|name| !name.as_encoded_bytes().starts_with(b"."))
         .collect();
+    let limit = LIMIT.min(TOTAL / names.len().max(1) as u64);
     let hosts = parallel::each(&names, 1, |name| {
         let Some(name) = name.to_str() else {
             let why = "the file's name is not UTF-8".to_owned();
@@ -29,7 +34,7 @@ pub fn fleet(folder: &Path, now: Utc) -> Result<Fleet, StoreError> {
         if folder.inside(name)?.is_some() {
             return Ok(None);
         }
-        let result = match rights.act(|| folder.read_within(name, LIMIT)).flatten() {
+        let result = match rights.act(|| folder.read_within(name, limit)).flatten() {
             Ok(text) => recorded(&text.unwrap_or_default()),
             Err(error) => Err(with_causes(&error)),
         };
@@ -59,6 +64,24 @@ mod tests {
         let fleet = fleet(folder.path(), Utc::from_unix(0)).unwrap();
         let names: Vec<&str> = fleet.hosts.iter().map(|host| &*host.name).collect();
         assert_eq!(names, ["a\u{fffd}.json", "b", "c"]);
+    }
+
+    #[test]
+    fn many_large_results_are_not_read() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |host: u32| folder.path().join(format!("{host}.json"));
+        fs::write(at(0), format!("was read{}", " ".repeat(3 << 20))).unwrap();
+        let why = || {
+            fleet(folder.path(), Utc::from_unix(0))
+                .unwrap()
+                .hosts
+                .remove(0)
+                .why
+                .unwrap()
+        };
+        assert_eq!(why(), "was read");
+        (1..100).for_each(|host| fs::hard_link(at(0), at(host)).unwrap());
+        assert!(why().contains("larger than"), "{}", why());
     }
 
     /// He cannot read it, but he can move it within his directories.
