@@ -106,7 +106,8 @@ pub fn record_newest(target: &Target, kind: Kind, digest: Digest) {
         record(target, digest);
     } else if let Ok(former) = directory.append(&kind.newest()) {
         // The file before would still be taken for the last one. This needs no room.
-        former.set_len(0).unwrap_or_default();
+        let emptied = former.set_len(0).and_then(|()| former.sync_all());
+        emptied.unwrap_or_default();
     }
 }
 

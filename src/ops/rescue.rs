@@ -835,9 +835,10 @@ fn needs_new_files(target: &Target, run: &Run, context: &ApplyContext) -> bool {
     if stopped.any(|(who, _)| ran.iter().any(|id| id == who)) {
         return true;
     }
-    let is_needed = |now: Inventory| !would_stop(&now).is_empty();
+    // If the node cannot be looked at, the files stay: the operator can still roll back.
+    let is_safe = |now: Inventory| would_stop(&now).is_empty();
     journal::has_restarted(&run.plan, run.records())
-        && target.observe(false, Depth::Local).is_ok_and(is_needed)
+        && !target.observe(false, Depth::Local).is_ok_and(is_safe)
 }
 
 /// Waits after a rollback until the components that worked before the run work again.

@@ -39,10 +39,12 @@ pub(super) fn look(
         .map(|consumer| {
             let mut is_starting = false;
             let (identity, state) = match &consumer.restart {
-                RestartKind::Systemd(unit) => {
-                    let (identity, state, unit) = of_unit(unit, obstacles);
-                    is_starting = unit.is_some_and(|unit| unit.sub == "start" && unit.pid != 0);
-                    (identity, state)
+                RestartKind::Systemd(name) => match shown(name, obstacles) {
+                    Ok(unit) => {
+                        is_starting = unit.sub == "start" && unit.pid != 0;
+                        of_unit(name, &unit)
+                    },
+                    Err(why) => (Observed::Unknown(why.clone()), why),
                 },
                 RestartKind::Cri(name) => match &mut containers {
                     Some(Ok((all, cri))) => of_pod(name, node, all, cri),
@@ -67,13 +69,10 @@ pub(super) fn look(
         .collect()
 }
 
-fn of_unit(
-    name: &str,
-    obstacles: &mut Vec<Obstacle>,
-) -> (Observed<Identity>, String, Option<Unit>) {
+/// What systemd says about a unit, or why it says nothing.
+fn shown(name: &str, obstacles: &mut Vec<Obstacle>) -> Result<Unit, String> {
     if !systemd::is_running() {
-        let why = "systemd does not run here".to_owned();
-        return (Observed::Unknown(why.clone()), why, None);
+        return Err("systemd does not run here".to_owned());
     }
     let unit = match systemd::show(name) {
         Ok(unit) => unit,
@@ -85,18 +84,21 @@ fn of_unit(
                 text: format!("systemd does not answer: {why}"),
                 hint: "systemctl daemon-reexec; then look at: systemctl status".to_owned(),
             });
-            return (Observed::Unknown(why.clone()), why, None);
+            return Err(why);
         },
     };
     obstacles.extend(start_obstacle(&unit));
+    Ok(unit)
+}
+
+fn of_unit(name: &str, unit: &Unit) -> (Observed<Identity>, String) {
     let state = match unit.active.as_str() {
-        "activating" | "failed" => with_last_error(state_of(&unit), &process_log::of_unit(name)),
-        _ => state_of(&unit),
+        "activating" | "failed" => with_last_error(state_of(unit), &process_log::of_unit(name)),
+        _ => state_of(unit),
     };
     (
-        identity(&unit).map_or(Observed::Absent, Observed::Present),
+        identity(unit).map_or(Observed::Absent, Observed::Present),
         state,
-        Some(unit),
     )
 }
 
