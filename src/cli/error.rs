@@ -208,6 +208,7 @@ impl EndsProgram for CaError {
             Self::NoKey(_) => "run it on a server",
             Self::NoSoftware(_) => "rescue-kit ca renew, or with other keys: rescue-kit ca rotate",
             Self::Store(error) => return error.ending(),
+            Self::Cert { source, .. } if let Some(hint) = source.hint() => hint,
             Self::Cert { .. } | Self::NoAnchor { .. } => "name files with CA certificates in PEM",
             Self::Name(_) | Self::Crypto(_) | Self::Issue(_) => {
                 "see templates/ca.json for the format"

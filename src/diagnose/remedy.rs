@@ -38,6 +38,8 @@ pub enum Remedy {
     Revoke(String),
     /// The clock is wrong, and certificates would get wrong dates.
     SetClock,
+    /// Leave this credential as it is.
+    Skip(String),
 }
 
 impl Remedy {
@@ -56,6 +58,13 @@ impl Remedy {
             return self;
         }
         Self::Advice(format!("{first}; then: {self}"))
+    }
+
+    /// Removes the alternatives that need `--skip`.
+    pub fn forget_skipping(&mut self) {
+        if let Self::AnyOf(remedies) = self {
+            remedies.retain(|remedy| !matches!(remedy, Self::LeaveOut(_) | Self::Skip(_)));
+        }
     }
 
     /// This remedy, or else another one.
@@ -109,6 +118,7 @@ impl fmt::Display for Remedy {
             ),
             Self::Revoke(run) => write!(f, "rescue-kit kubeconfig break-glass --revoke {run}"),
             Self::SetClock => f.write_str("set the clock, or state the true time: --now RFC3339"),
+            Self::Skip(id) => write!(f, "leave it out: --skip {id}"),
         }
     }
 }

@@ -443,10 +443,16 @@ pub(super) fn from_secrets(
     Ok(())
 }
 
-pub(super) fn from_kubeconfigs(credentials: &[CredentialState], facts: &mut Facts) {
+/// Adds the servers that kubeconfigs name. They become names of the API server, so those that an account can change do not count.
+pub(super) fn from_kubeconfigs(
+    credentials: &[CredentialState],
+    has_other: impl Fn(&Path) -> bool,
+    facts: &mut Facts,
+) {
     for credential in credentials {
         if let Some(kubeconfig) = &credential.kubeconfig
             && let Some(server) = &kubeconfig.server
+            && !has_other(credential.path())
         {
             facts.add("kubeconfig", server, format!("server in {}", credential.id));
         }

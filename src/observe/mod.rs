@@ -133,7 +133,7 @@ pub fn observe(
         &credentials,
         &mut authorities,
     )?;
-    facts::from_kubeconfigs(&credentials, &mut facts);
+    facts::from_kubeconfigs(&credentials, |file| writers.has_other(file), &mut facts);
     facts::node_name(&credentials, |one| writers.is_roots(one), &mut facts);
     for credential in credentials.iter_mut().filter(|one| one.signer.is_empty()) {
         find_signer(credential, &authorities, writers);

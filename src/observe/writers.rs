@@ -26,7 +26,7 @@ impl Writers<'_> {
     }
 
     /// Whether another account than root can change or create a file.
-    fn has_other(self, path: &Path) -> bool {
+    pub(super) fn has_other(self, path: &Path) -> bool {
         matches!(self.of(path), Some(Rights::User { .. }))
     }
 

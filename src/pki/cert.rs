@@ -82,6 +82,15 @@ pub enum CertError {
     Malformed { part: &'static str },
 }
 
+impl CertError {
+    /// What helps, if that does not depend on where the file came from.
+    pub fn hint(&self) -> Option<&'static str> {
+        matches!(self, Self::Ambiguous).then_some(
+            "use what openssl finds in it: openssl crl2pkcs7 -nocrl -certfile FILE | openssl pkcs7 -print_certs -out NEW",
+        )
+    }
+}
+
 impl Cert {
     /// Seconds from its first to its last second of validity.
     pub fn life(&self) -> i64 {

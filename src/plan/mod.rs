@@ -193,6 +193,20 @@ pub enum Restart {
 #[derive(Clone, Debug)]
 pub struct Refusals(pub Vec<Finding>);
 
+impl Refusals {
+    /// Sorts the refusals, and keeps only the remedies that the command has flags for: rotations and `csr install` lack `--skip`.
+    fn sorted(mut all: Vec<Finding>, policy: &Policy) -> Self {
+        all.sort_by(|a, b| (a.code, &a.subject).cmp(&(b.code, &b.subject)));
+        let mut given = policy.given.values().filter_map(|one| one.chain.first());
+        if policy.rotation.is_some() || given.any(|cert| !cert.is_ca) {
+            for refusal in &mut all {
+                refusal.remedy.forget_skipping();
+            }
+        }
+        Self(all)
+    }
+}
+
 impl Plan {
     /// Whether the plan changes nothing.
     pub fn is_empty(&self) -> bool {
@@ -327,10 +341,7 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
         draft.refusals.extend(finding::changeable(inventory));
     }
     if !draft.refusals.is_empty() {
-        draft
-            .refusals
-            .sort_by(|a, b| (a.code, &a.subject).cmp(&(b.code, &b.subject)));
-        return Err(Refusals(draft.refusals));
+        return Err(Refusals::sorted(draft.refusals, policy));
     }
     let restarts = restarts::plan(&draft.changed, &draft.keys, inventory, profile, policy);
     draft.refuse_obstacles(&restarts, inventory, profile, policy);
@@ -811,7 +822,8 @@ impl Draft {
                         "{credential} and {} have the same file, {at}, but not the same certificate",
                         other.credential
                     );
-                    let remedy = Remedy::LeaveOut(vec![credential.to_owned()]);
+                    let remedy = Remedy::from("give each a file of its own")
+                        .or(Remedy::Skip(credential.to_owned()));
                     self.refuse(Code::Mismatch, credential, text, remedy);
                 }
                 continue;

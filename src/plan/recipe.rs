@@ -5,6 +5,7 @@
 
 use crate::diagnose::defect;
 use crate::diagnose::finding::{Code, Finding, Severity};
+use crate::diagnose::remedy::Remedy;
 use crate::node::inventory::{
     AuthorityState, Chosen, CredentialState, Inventory, Placement, Scope, WantedName,
 };
@@ -158,11 +159,11 @@ pub fn unknown_server(
         return None;
     }
     let why = "is missing and cannot be recreated, because no other kubeconfig or manifest names the server";
-    let hint = format!(
-        "restore it from a backup, or leave it out: --skip {}",
-        credential.id
-    );
-    Some(refusal(credential, why, &hint))
+    Some(skippable(refusal(
+        credential,
+        why,
+        "restore it from a backup",
+    )))
 }
 
 fn server(
@@ -270,11 +271,8 @@ fn origin(
                 let why = format!(
                     "is missing and cannot be recreated, because `{missing}` has no value on this node"
                 );
-                let hint = format!(
-                    "give its names: --san {}=NAME, or leave it out: --skip {}",
-                    credential.id, credential.id
-                );
-                return Err(refusal(credential, &why, &hint));
+                let hint = format!("give its names: --san {}=NAME", credential.id);
+                return Err(skippable(refusal(credential, &why, &hint)));
             }
             let base = base_template(credential, inventory, profile, rule)?;
             Ok((
@@ -608,5 +606,12 @@ fn refusal(credential: &CredentialState, why: &str, hint: &str) -> Finding {
         subject: credential.id.clone(),
         text: format!("{} ({}) {why}", credential.id, credential.path().display()),
         remedy: hint.to_owned().into(),
+    }
+}
+
+fn skippable(refusal: Finding) -> Finding {
+    Finding {
+        remedy: refusal.remedy.or(Remedy::Skip(refusal.subject.clone())),
+        ..refusal
     }
 }

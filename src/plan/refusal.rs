@@ -155,11 +155,8 @@ pub(super) fn taken_file(issued: &Issued, new: &[Replacement]) -> Option<Finding
         severity: Severity::Critical,
         subject: credential.id.clone(),
         text: format!("{} ({}) has the file {what}", credential.id, path.display()),
-        remedy: format!(
-            "correct that path in its configuration, or leave it out: --skip {}",
-            credential.id
-        )
-        .into(),
+        remedy: Remedy::from("correct that path in its configuration")
+            .or(Remedy::Skip(credential.id.clone())),
     })
 }
 
@@ -176,12 +173,8 @@ pub fn unusable_place(credential: &CredentialState, inventory: &Inventory) -> Op
         severity: Severity::Critical,
         subject: credential.id.clone(),
         text: format!("{} ({}) {why}", credential.id, path.display()),
-        remedy: format!(
-            "mend or move {} away, or leave it out: --skip {}",
-            quoted_path(path),
-            credential.id
-        )
-        .into(),
+        remedy: Remedy::from(format!("mend or move {} away", quoted_path(path)))
+            .or(Remedy::Skip(credential.id.clone())),
     };
     let entry = inventory
         .objects

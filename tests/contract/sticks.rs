@@ -640,7 +640,9 @@ fn a_ca_file_in_which_openssl_finds_another_certificate_is_refused() {
             refused 'is not plain PEM text' run --ca-from copy --check
             refused 'is not plain PEM text' ca rotate trust --from copy --check
             refused 'is not plain PEM text' ca bundle copy/ca.crt
-        done"#;
+        done
+        eval "$(tr -s ' \n\\' ' ' <~/said | grep -o 'openssl crl2pkcs7.*' | sed 's|FILE|copy/ca.crt|; s|NEW|plain.crt|')"
+        rk ca bundle plain.crt"#;
     with_stick("ext4", script);
 }
 
@@ -826,5 +828,36 @@ fn a_password_in_the_address_of_a_server_gets_into_no_audit() {
     let script = r#"sed -i 's|server: https://|&jane:hunter2@|' "$pki/../admin.conf"; rk run --all --yes >said
         rk kubeconfig list --output json >>said; tar -xzOf root/var/lib/rescue-kit/runs/*/audit.tar.gz >>said
         grep -q hunter2 "$pki/../admin.conf"; ! grep hunter2 said"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_certificate_from_an_audit_is_no_answer() {
+    let script = r#"rk run --all --only apiserver --key reuse --validity 40d --san apiserver=withdrawn.example --yes
+        mv "$pki/apiserver.crt" former.crt
+        rk csr generate --only apiserver --key reuse --out stick/cp1; cp former.crt stick/cp1/apiserver.crt
+        refused 'was installed before' csr install stick/cp1 --yes
+        rm stick/cp1/apiserver.crt
+        rk csr sign stick/cp1 --without-digest --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+        rk csr install stick/cp1 --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_owner_of_a_kubeconfig_gives_the_api_server_no_name() {
+    let script = r#"own=$pki/../scheduler.conf; sed -i 's|server: .*|server: https://chosen.example:6443|' "$own"
+        rk run --check --diff >said || true; grep -q chosen.example said
+        chown 997 "$own"; rk run --all --only apiserver --yes
+        ! openssl x509 -in "$pki/apiserver.crt" -noout -ext subjectAltName | grep chosen"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_rotation_hints_at_no_flag_that_it_lacks() {
+    let script = r#"rk ca rotate begin ca --out new --yes; rk ca rotate trust --from new --yes
+        rm "$pki/apiserver.key"; mkfifo "$pki/apiserver.key"
+        refused 'or leave it out: --skip apiserver' run --all --yes
+        refused 'apiserver.key away' ca rotate sign --from new --yes
+        ! grep -e --skip ~/said"#;
     with_stick("ext4", script);
 }

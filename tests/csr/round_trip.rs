@@ -94,7 +94,7 @@ fn no_key_is_created_for_a_path_that_cannot_be_replaced() {
         .exits(5)
         .says("scheduler.conf (/etc/kubernetes/scheduler.conf) is a directory")
         .says(&format!(
-            "mend or move {at} away, or leave it out: --skip scheduler.conf"
+            "mend or move {at} away; or leave it out: --skip scheduler.conf"
         ));
     assert!(!trip.node.path("/var/lib/rescue-kit/requests").exists());
     trip.generate(&["--skip", "scheduler.conf"]).exits(0);

@@ -256,7 +256,8 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
         }
         let chain = Cert::all_from_plain_pem(&bytes).map_err(|error| {
             let text = format!("{} {error}", path.display());
-            Failure::new(Exit::Refused, text, "rescue-kit ca export --out DIR")
+            let hint = error.hint().unwrap_or("rescue-kit ca export --out DIR");
+            Failure::new(Exit::Refused, text, hint)
         })?;
         given.insert(
             id.clone(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use crate::apply::journal::Issued;
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::node::inventory::{CredentialState, Inventory};
 use crate::observe::Depth;
@@ -60,11 +61,11 @@ pub fn answers(
         return Err(CsrError::NoAnswers(name.to_path_buf()));
     }
     let pending = csr::pending(target)?;
-    let used = csr::installed_answers(target, None)?;
+    let former = csr::former_certificates(target)?;
     let (mut certs, mut refusals) = (BTreeMap::new(), Vec::new());
     for id in &ids {
         match given(files, id, &pending, &inventory) {
-            Ok(Ok(given)) if is_replaced(id, &given, &used, &inventory) => {
+            Ok(Ok(given)) if is_replaced(id, &given, &former, &inventory) => {
                 let why = format!(
                     "{id}.crt, or its key, was installed before, and replaced or lost since"
                 );
@@ -140,16 +141,19 @@ fn has_installed_key(id: &str, leaf: &Cert, inventory: &Inventory) -> bool {
 }
 
 /// Whether an answer would bring back a former key, which may have leaked, or a certificate that a later request was to replace.
-fn is_replaced(id: &str, given: &Given, used: &[Cert], inventory: &Inventory) -> bool {
+fn is_replaced(id: &str, given: &Given, former: &[Issued], inventory: &Inventory) -> bool {
     let Some(leaf) = given.chain.first() else {
         return false;
     };
     let has_key = has_installed_key(id, leaf, inventory);
     let is_in_place = inventory.credential(id).and_then(CredentialState::cert) == Some(leaf);
-    used.iter().any(|old| {
-        old.spki == leaf.spki && !has_key
-            || !is_in_place && (old == leaf || old.is_signed_again(leaf))
-    })
+    // Not by digest: anybody can give a certificate another ECDSA signature.
+    let is_same = |old: &Issued| {
+        (&old.serial, old.not_before, old.not_after)
+            == (&leaf.serial_hex(), leaf.not_before, leaf.not_after)
+    };
+    let mut of_key = former.iter().filter(|old| old.public == leaf.key_digest());
+    of_key.any(|old| !has_key || !is_in_place && is_same(old))
 }
 
 /// Reads the folder's manifest. It is only used to recognise another node's folder and to list missing certificates.

@@ -12,7 +12,7 @@ pub mod signed;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use crate::apply::journal::{self, RunEnd};
+use crate::apply::journal::{self, Issued, RunEnd};
 use crate::apply::run_dir;
 use crate::diagnose::finding::Finding;
 use crate::host::fs::{RunDir, StoreError};
@@ -21,7 +21,6 @@ use crate::observe::Depth;
 use crate::ops::failure::RescueError;
 use crate::ops::runs;
 use crate::ops::target::Target;
-use crate::pki::cert::Cert;
 use crate::pki::crypto::CryptoError;
 use crate::pki::csr::RequestError;
 use crate::pki::digest::Digest;
@@ -191,22 +190,32 @@ fn is_installed(entry: &Entry, inventory: &Inventory) -> bool {
     certs.any(|cert| entry.has_key_of(cert))
 }
 
-/// The digests of the public keys of [`installed_answers`].
-fn used_keys(target: &Target, since: Option<Utc>) -> Result<BTreeSet<Digest>, CsrError> {
-    let answers = installed_answers(target, since)?.into_iter();
-    Ok(answers.map(|leaf| Digest::of(&leaf.spki)).collect())
+/// The certificates that runs have issued or installed. An answer that was rolled back is not among them: it may be installed again.
+fn former_certificates(target: &Target) -> Result<Vec<Issued>, CsrError> {
+    let mut former = Vec::new();
+    for name in runs::run_names(target)? {
+        let Ok(run) = runs::open_run(target, &name) else {
+            continue;
+        };
+        let mut stages = run.plan.phases.stage.iter();
+        if journal::end(run.records()) == Some(RunEnd::Done)
+            || stages.all(|stage| stage.recipe.given.is_empty())
+        {
+            former.extend(journal::issued(run.records()).cloned());
+        }
+    }
+    Ok(former)
 }
 
-/// The answers that a run has installed, unless it was rolled back.
-fn installed_answers(target: &Target, since: Option<Utc>) -> Result<Vec<Cert>, CsrError> {
+/// The digests of the public keys of the answers that a run has installed, unless it was rolled back.
+fn used_keys(target: &Target, since: Option<Utc>) -> Result<BTreeSet<Digest>, CsrError> {
     let names = runs::run_names(target)?.into_iter();
     let all = names.filter_map(|name| runs::open_run(target, &name).ok());
     let done = all.filter(|run| journal::end(run.records()) == Some(RunEnd::Done));
     let done = done.filter(|run| Some(run.plan.at) >= since);
     let stages = done.flat_map(|run| run.plan.phases.stage);
-    Ok(stages
-        .filter_map(|stage| stage.recipe.given.into_iter().next())
-        .collect())
+    let answers = stages.filter_map(|stage| stage.recipe.given.into_iter().next());
+    Ok(answers.map(|leaf| Digest::of(&leaf.spki)).collect())
 }
 
 /// The requested keys that runs with undo data have installed.
