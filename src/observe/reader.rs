@@ -284,6 +284,10 @@ impl<'a> Reader<'a> {
 }
 
 pub(super) fn parsed_certs(text: &[u8]) -> Observed<Vec<Cert>> {
+    // Each check of a signature hashes a whole certificate.
+    if text.len() > 1 << 20 {
+        return Observed::Unknown("has more than 1 MiB".to_owned());
+    }
     match Cert::all_from_pem(text) {
         Ok(chain) => Observed::Present(chain),
         Err(error) => Observed::Unknown(error.to_string()),

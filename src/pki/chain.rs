@@ -1,8 +1,13 @@
 //! Finds the certificate path from a leaf to a trusted CA.
 
+use std::cell::Cell;
+
 use super::cert::Cert;
 
 const MAX_INTERMEDIATES: usize = 8;
+
+/// Go gives up after as many (`maxChainSignatureChecks` in `crypto/x509`).
+const MAX_SIGNATURES: u32 = 100;
 
 /// The path from a leaf to a trust anchor.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -29,9 +34,11 @@ pub fn way<'a>(
 ) -> Result<CertPath<'a>, &'a Cert> {
     let mut between: Vec<&Cert> = Vec::new();
     let mut link = leaf;
+    let checks = Cell::new(0);
+    let signed = |cert, by| checks.replace(checks.get() + 1) < MAX_SIGNATURES && signed(cert, by);
     loop {
         let below = u32::try_from(between.len()).unwrap_or(u32::MAX);
-        let issued = |by: &&Cert| {
+        let issued = |by: &&'a Cert| {
             let allowed = by.path_len.is_none_or(|most| below <= most);
             allowed && by.subject == link.issuer && signed(link, by)
         };
@@ -47,5 +54,26 @@ pub fn way<'a>(
             },
             None => return Err(link),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn only_a_hundred_signatures_are_checked() {
+        let words = "req -x509 -newkey ed25519 -nodes -subj /CN=a -keyout /dev/null -outform der";
+        let made = Command::new("openssl").args(words.split(' ')).output();
+        let cert = Cert::from_der(&made.unwrap().stdout).unwrap();
+        let (anchors, checks) = (vec![cert.clone(); 500], Cell::new(0));
+        let signed = |_: &Cert, _: &Cert| {
+            checks.set(checks.get() + 1);
+            false
+        };
+        way(&cert, &[], &anchors, &signed).unwrap_err();
+        assert_eq!(checks.get(), 100);
     }
 }
