@@ -67,9 +67,8 @@ impl Medium {
         };
         if mount.is_share() {
             Some(Self::Share)
-        } else if !Path::new(DISKS).exists()
-            || mount.kind == "btrfs" && mount.device.starts_with("0:")
-        {
+        } else if entry_of(&mount.device).is_none() {
+            // Also a stick that has disconnected itself, and whose files are still in the cache.
             unknown()
         } else if !is_removable(&mount.device) {
             let unowned = ["exfat", "fuseblk", "msdos", "ntfs", "ntfs3", "vfat"];
