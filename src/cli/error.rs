@@ -140,6 +140,7 @@ impl EndsProgram for TargetError {
             Self::Tenants {
                 is_cluster: true, ..
             } => Ending::refused("name one of them: --tenant NAMESPACE/NAME"),
+            Self::Layouts { .. } => Ending::refused("name the one that you mean: --profile LAYOUT"),
             Self::Tenants { .. } => {
                 Ending::refused("export the Secrets of one tenant into a directory of its own")
             },

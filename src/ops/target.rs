@@ -106,6 +106,9 @@ pub enum TargetError {
         /// The names of the tenants.
         found: Vec<String>,
     },
+    /// Whoever may create a Secret could so choose which ones are rescued.
+    #[error("{place} has Secrets of the layouts {} and {}", .names[0], .names[1])]
+    Layouts { place: String, names: [String; 2] },
 }
 
 fn listed(found: &[String]) -> String {
@@ -267,7 +270,7 @@ fn names_of_secrets(profile: &Profile, tenant: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// Opens the Secrets of a control plane. Of the profiles for Secrets, the first is used whose label they have. Also returns where the runs
+/// Opens the Secrets of a control plane. Of the profiles for Secrets, the one is used whose label they have. Also returns where the runs
 /// of that control plane are, below the state directory: another cluster can have a tenant with the same names.
 fn in_cluster(
     choice: &ClusterChoice,
@@ -294,6 +297,7 @@ fn in_cluster(
     let built_in = || builtin::names().map(|name| ProfileChoice::Named(name.to_owned()));
     let profiles = profile.map_or_else(|| built_in().collect(), |profile| vec![profile.clone()]);
     let place = format!("namespace {}", choice.namespace);
+    let mut found: Option<(Disk, Profile)> = None;
     for profile in profiles {
         let profile = named(&profile)?;
         let Some(rule) = &profile.secrets else {
@@ -305,18 +309,26 @@ fn in_cluster(
             tenant: (rule.tenant.clone(), choice.tenant.clone()),
         };
         let disk = Disk::open_cluster(Path::new("/"), cluster)?;
-        if !disk.secrets()?.is_empty() {
-            refuse_several(&disk, &profile, &place, true)?;
-            let mut own_runs = Path::new("clusters").join(id).join(&choice.namespace);
-            own_runs.extend(tenants(&disk, &profile)?);
-            return Ok((disk, profile, own_runs));
+        if disk.secrets()?.is_empty() {
+            continue;
         }
+        if let Some((_, first)) = found {
+            let names = [first.name, profile.name];
+            return Err(TargetError::Layouts { place, names });
+        }
+        found = Some((disk, profile));
     }
-    Err(TargetError::Tenants {
-        place,
-        is_cluster: true,
-        found: Vec::new(),
-    })
+    let Some((disk, profile)) = found else {
+        return Err(TargetError::Tenants {
+            place,
+            is_cluster: true,
+            found: Vec::new(),
+        });
+    };
+    refuse_several(&disk, &profile, &place, true)?;
+    let mut own_runs = Path::new("clusters").join(id).join(&choice.namespace);
+    own_runs.extend(tenants(&disk, &profile)?);
+    Ok((disk, profile, own_runs))
 }
 
 /// Names a management cluster by its address and its CAs.

@@ -38,6 +38,11 @@ const RENEW: &str = r#"
     cp "$KUBECONFIG" rescuer.conf
     kubectl --kubeconfig rescuer.conf config set-credentials rescuer --token "$(kubectl --namespace tenant-a create token rescuer)"
     kubectl --kubeconfig rescuer.conf config set-context --current --user rescuer
+    # A Secret of another system must not hide the tenant's.
+    kubectl --namespace tenant-a create secret generic tenant-ca
+    kubectl --namespace tenant-a label secret tenant-ca kamaji.clastix.io/name=tenant
+    "$KIT" --kubeconfig rescuer.conf --tenant tenant-a/tenant verify 2>&1 | grep 'has Secrets of the layouts'
+    kubectl --namespace tenant-a delete secret tenant-ca
     status=0
     "$KIT" --kubeconfig rescuer.conf --tenant tenant-a --state-dir "$0/state" run --yes || status=$?
     mkdir after
