@@ -81,6 +81,17 @@
       run_once: true
       when: rescue_kit_phase in ['trust', 'sign']
 
+    # `begin` leaves out a CA whose key it does not find, and the account of etcd can hide that key.
+    - name: Name the CAs that are left out
+      ansible.builtin.debug:
+        msg: "not rotated, because {{ rescue_kit_new }} on {{ rescue_kit_first }} has no successor: {{ rescue_kit_kept | join(', ') }}"
+      vars:
+        rescue_kit_kept: >-
+          {{ hostvars[rescue_kit_first].rescue_kit_state.result.authorities | default([]) | map(attribute='id')
+          | difference(rescue_kit_keys.files | map('splitext') | map('first')) | sort }}
+      run_once: true
+      when: rescue_kit_rotate == 'ca' and rescue_kit_phase != 'begin' and rescue_kit_keys.files | length > 0 and rescue_kit_kept | length > 0
+
     - name: Require that workers get no private key
       ansible.builtin.assert:
         that: rescue_kit_public.values() | select('search', 'PRIVATE KEY') | list | length == 0
@@ -106,12 +117,17 @@
     - name: Require the phase before
       ansible.builtin.assert:
         that:
-          - not rescue_kit_left.result.changed | default(false)
+          # `sign` itself names a copy in the API that lacks the new CA, which any tenant can cause.
+          - not rescue_kit_left.result.changed | default(false) or rescue_kit_phase == 'sign' and rescue_kit_steps | length == 0
           - rescue_kit_phase != 'drop' or not rescue_kit_is_worker or rescue_kit_of_former_ca | length == 0
         fail_msg: >-
           this node has not finished the phase `{{ rescue_kit_before[rescue_kit_phase] }}`: repeat that first. A worker's kubelet-serving
           is signed only by hand: csr sign --allow-name
         quiet: true
+      vars:
+        rescue_kit_steps: >-
+          {{ rescue_kit_left.result.plan.phases.commit
+          + rescue_kit_left.result.plan.phases.converge | rejectattr('act.publish', 'defined') | list }}
       when: rescue_kit_phase in rescue_kit_before
 
     # The new keys are gone if the first control plane was given up, and after an earlier `drop`.

@@ -480,3 +480,38 @@ fn drop_fails_without_a_quorum_also_if_the_files_are_done() {
     );
     assert_ne!(ran.says("cannot take the former CA out of the API").code, 0);
 }
+
+#[test]
+fn drop_fails_if_a_policy_keeps_the_former_ca_in_the_api() {
+    const POLICY: &str = "export KUBECONFIG=/etc/kubernetes/admin.conf; kubectl create -f - <<END
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: keep}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [''], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [configmaps]}]
+  validations: [{expression: 'false', reason: Forbidden}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: keep}
+spec: {policyName: keep, validationActions: [Deny]}
+END";
+    let kubectl = "kubectl --kubeconfig /etc/kubernetes/admin.conf";
+    let lab = ControlPlane::one();
+    let new = leave_a_ca_in_the_api(&lab);
+    lab.shell("cp1", POLICY);
+    lab.wait("the policy", || {
+        let said = lab.kit("cp1", &["verify"]).stdout;
+        said.contains("validatingadmissionpolicy")
+    });
+    let words = ["ca", "rotate", "drop", "--yes", "--deadline", "20s"];
+    let ran = lab.kit("cp1", &words);
+    assert_ne!(ran.says("cannot take the former CA out of the API").code, 0);
+    lab.shell(
+        "cp1",
+        &format!("{kubectl} delete validatingadmissionpolicy keep"),
+    );
+    lab.kit("cp1", &["resume", "--yes"]).ok();
+    assert_forgotten(&lab, &["cp1"], &new);
+}

@@ -54,6 +54,7 @@ MOST_AUDITS, USUAL_AUDIT = 1 << 24, 1 << 16
 MOST_DIFF = 1 << 15
 MOST_FILES = 10_000
 MOST_DEPTH = 32
+MOST_WARNINGS = 10
 # The longest message of a node, in characters.
 MOST_SHOWN = 4000
 
@@ -153,7 +154,8 @@ class ActionModule(ActionBase):
             why = last_line(left.get("start", b"").decode(errors="replace") or ran["stderr"])
             raise AnsibleActionFail(f"cannot start rescue-kit on the node: {why}; it needs root: set `become`")
         self.keep_audits(left)
-        return ended(command, ran["rc"], left)
+        result = ended(command, ran["rc"], left)
+        return {**result, "warnings": [f"{self.host}: {why}" for why in result.get("warnings", [])]}
 
     def keep_audits(self, left):
         """Writes the audits that came from the node. Their names come from there, too, so only names of audits count, and a node cannot
@@ -304,6 +306,9 @@ def ended(command, status, left):
         more = f" (the first of {len(reasons)} reasons)" if len(reasons) > 1 else ""
         return {**result, "failed": True, "msg": reasons[0] + more, "reasons": reasons}
     made = {name.removeprefix("work/"): content.decode(errors="replace") for name, content in left.items() if name.startswith("work/")}
+    # A node that "works, but" succeeds, and nobody would read why.
+    if not status and (reasons := sentences(answer)):
+        result["warnings"] = reasons[:MOST_WARNINGS]
     return {**result, "failed": False, "files": made, "result": answer, "stderr": stderr}
 
 

@@ -206,8 +206,8 @@ impl<'a> ProcessController<'a> {
                 Direction::Forward if *drops && self.local.get() => {
                     Err(publish::still_trusted("etcd has no quorum".to_owned()))
                 },
-                Direction::Forward => self.publish(former, way),
-                Direction::Back => self.publish(coming, way),
+                Direction::Forward => self.publish(former, way, *drops),
+                Direction::Back => self.publish(coming, way, false),
             };
         }
         if let ProcessAction::Nodes(proof) = &step.act {

@@ -27,6 +27,7 @@ impl ProcessController<'_> {
         &self,
         former: &[Digest],
         way: Direction,
+        drops: bool,
     ) -> Result<Converged, ConvergeError> {
         let watch = Instant::now();
         let mut done = Converged::default();
@@ -61,7 +62,8 @@ impl ProcessController<'_> {
                 )
             })),
             Err(GateError::Kube(error))
-                if way == Direction::Forward && !former.is_empty() && may_pass(&error) =>
+                if way == Direction::Forward && !former.is_empty() && may_pass(&error)
+                    || drops && copies::is_about_clients(&error) =>
             {
                 return Err(still_trusted(with_causes(&error)));
             },
@@ -88,6 +90,7 @@ impl ProcessController<'_> {
             match &copy.patch {
                 Some((path, change)) => match kube.merge_patch(path, change) {
                     Ok(_) => seen.push(format!("{} now contains this node's CAs", copy.subject)),
+                    Err(error) if copies::is_about_clients(&error) => complete = Err(error),
                     // What refuses this change need not refuse the others.
                     Err(error) => complete = complete.and(Err(error)),
                 },

@@ -71,6 +71,11 @@ pub(crate) struct Copy {
     pub(crate) by: Writer,
 }
 
+/// Whether the API refused a request for the copy that says whose clients aggregated servers and controllers let in.
+pub(crate) fn is_about_clients(error: &KubeError) -> bool {
+    matches!(error, KubeError::Status { path, .. } if path == OF_SERVERS)
+}
+
 /// Reports the copies as checks. A copy that lacks only the new CA is no failure: a rotation is in progress.
 pub(crate) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
     let (copies, complete) = all(access, kube, &access.inventory.unwanted_keys());

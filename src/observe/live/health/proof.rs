@@ -104,6 +104,12 @@ pub(crate) fn remedy(kube: &Kube, refusal: &KubeError) -> Option<String> {
             None => item["metadata"]["name"] == named,
         })?;
         let name = quoted(&text(&found["metadata"]["name"]));
+        if *path != WEBHOOKS[1] && let Some(changer) = changer(kube) {
+            return Some(format!(
+                "see whether a webhook changes the object so that it is refused: kubectl get mutatingwebhookconfiguration {changer} -o yaml; \
+                 what refuses it: kubectl get {kind} {name} -o yaml"
+            ));
+        }
         Some(format!(
             "start what it calls, or take it out of the way until then: kubectl get {kind} {name} -o yaml >{name}.yaml && kubectl delete {kind} {name}; \
              later: kubectl create -f {name}.yaml"
@@ -111,11 +117,29 @@ pub(crate) fn remedy(kube: &Kube, refusal: &KubeError) -> Option<String> {
     })
 }
 
+/// The first configuration of webhooks that can change a config map or a lease. They could so choose which policy seems to be in the way.
+fn changer(kube: &Kube) -> Option<String> {
+    let listed = kube.get(WEBHOOKS[1]).ok()?;
+    let found = items(&listed).find(|item| changes_probes(item))?;
+    Some(quoted(&text(&found["metadata"]["name"])))
+}
+
+fn changes_probes(configuration: &Value) -> bool {
+    fn each<'a>(value: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+        value[key].as_array().into_iter().flatten()
+    }
+    let rules = each(configuration, "webhooks").flat_map(|hook| each(hook, "rules"));
+    let mut resources = rules.flat_map(|rule| each(rule, "resources"));
+    resources.any(|name| matches!(name.as_str(), Some("configmaps" | "leases" | "*" | "*/*")))
+}
+
 /// The name behind the words with which the API server begins a refusal. A webhook can choose all that follows, such as other names.
 fn named<'a>(message: &'a str, opening: &str) -> Option<&'a str> {
     let forbidden = message.split_once(" is forbidden: ");
-    // Such as `configmaps "name"`.
-    let forbidden = forbidden.filter(|(object, _)| object.matches(' ').count() <= 1);
+    // Such as `configmaps "name"`. A webhook can rename the object, but then the message begins with its kind.
+    let forbidden = forbidden.filter(|(object, _)| {
+        object.starts_with(|c: char| c.is_ascii_lowercase()) && object.matches(' ').count() <= 1
+    });
     let rest = forbidden
         .map_or(message, |(_, rest)| rest)
         .strip_prefix(opening)?;
@@ -272,5 +296,9 @@ mod tests {
         ] {
             assert_eq!(named(&format!("{start}{quota}"), "exceeded quota: "), None);
         }
+        let renamed = r#"ConfigMap "a is forbidden: exceeded quota: other," is invalid"#;
+        assert_eq!(named(renamed, "exceeded quota: "), None);
+        let hook = |resource| serde_json::json!({ "webhooks": [{ "rules": [{ "resources": [resource] }] }] });
+        assert!(changes_probes(&hook("*")) && !changes_probes(&hook("pods")));
     }
 }
