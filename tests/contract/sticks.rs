@@ -861,3 +861,66 @@ fn a_rotation_hints_at_no_flag_that_it_lacks() {
         ! grep -e --skip ~/said"#;
     with_stick("ext4", script);
 }
+
+#[test]
+fn the_former_ca_of_a_rotation_answers_only_for_a_due_certificate() {
+    let script = r#"cp "$pki"/ca.crt "$pki"/ca.key .; rk ca rotate begin ca --out new --yes; rk ca rotate trust --from new --yes
+        answer() {
+            export RESCUE_KIT_NOW="$(date -u -d "$2 hours" +%FT%TZ)"
+            rm -rf stick/cp1; rk csr generate --all --only apiserver --out stick/cp1
+            openssl x509 -req -in stick/cp1/apiserver.csr -CA "$1.crt" -CAkey "$1.key" -copy_extensions copyall -days 99 -out stick/cp1/apiserver.crt
+        }
+        answer ca 1; refused 'signed by the former CA' csr install stick/cp1 --yes
+        rm "$pki/apiserver.crt"; rk csr install stick/cp1 --yes; rk csr install stick/cp1 --yes
+        answer new/ca 2; rk csr install stick/cp1 --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_folder_in_the_place_of_another_hides_no_request_and_brings_no_earlier_answer() {
+    let script = r#"ask() {
+            export RESCUE_KIT_NOW="$(date -u -d "$1 days" +%FT%TZ)"
+            rk csr generate --all --only "$2" --out "stick/$1"
+            rk csr sign "stick/$1" --without-digest --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+        }
+        ask 1 apiserver; ask 2 admin.conf
+        rk csr install stick/2 --yes 2>&1 | grep 'not signed yet: apiserver'
+        ask 3 apiserver; cp -a root/var/lib/rescue-kit/requests .; rk csr install stick/3 --yes
+        rk run --all --only apiserver --yes; cp -a requests root/var/lib/rescue-kit
+        refused 'answers an earlier request' csr install stick/1 --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn drop_keeps_only_the_cas_that_it_is_given() {
+    let script = r#"own=$pki/etcd/ca; rk ca rotate begin etcd-ca --out new --yes
+        for phase in trust sign; do rk ca rotate $phase --from new --yes; done
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=etcd-ca -keyout "$own.key" >>"$own.crt"
+        rk ca rotate drop --from new --yes; cmp new/etcd-ca.crt "$own.crt""#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_companys_ca_repeats_nothing_that_etcds_account_could_sign() {
+    let script = r#"mkdir new; openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=company -days 9000 -keyout root.key -out root.crt
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=below -days 3000 -CA root.crt -CAkey root.key -keyout new/etcd-ca.key -out new/etcd-ca.crt
+        cat root.crt >>new/etcd-ca.crt; chown -R 998 "$pki/etcd"; rk ca rotate trust --from new --yes
+        refused "has the former CA's key" ca rotate sign --from new --yes
+        for name in server peer healthcheck-client; do
+            install -m 644 "$pki/etcd/$name.crt" copy; mv copy "$pki/etcd/$name.crt"
+        done
+        rk ca rotate sign --from new --yes; rk ca rotate drop --from new --yes
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=company -keyout own.key -out own.crt
+        { openssl x509 -in new/etcd-ca.crt; cat own.crt; } >"$pki/etcd/ca.crt"
+        rk ca rotate drop --from new --yes; openssl x509 -in new/etcd-ca.crt | cmp - "$pki/etcd/ca.crt""#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_huge_certificate_file_is_replaced_unread() {
+    let script = r#"own=$pki/etcd/healthcheck-client.crt; cp "$own" one
+        for _ in $(seq 11); do cat "$own" "$own" >twice; cp twice "$own"; done
+        rk inspect | tr -s ' \n' ' ' | grep 'has more than 1 MiB'
+        rk run --yes; [ "$(grep -c BEGIN "$own")" = 1 ]"#;
+    with_stick("ext4", script);
+}

@@ -1,9 +1,10 @@
 //! Reads signed certificates from a folder or a text, checks each against this node's request, and passes them to the planner.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::apply::journal::Issued;
+use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::node::inventory::{CredentialState, Inventory};
 use crate::observe::Depth;
@@ -12,7 +13,9 @@ use crate::ops::csr::files::Files;
 use crate::ops::csr::{CsrError, PEM_LIMIT, Pending};
 use crate::ops::target::Target;
 use crate::pki::cert::Cert;
+use crate::pki::chain;
 use crate::pki::crypto::{self, Signer};
+use crate::pki::digest::Digest;
 use crate::pki::key::PrivateKey;
 use crate::pki::name::is_id;
 use crate::pki::utc::Utc;
@@ -61,15 +64,22 @@ pub fn answers(
         return Err(CsrError::NoAnswers(name.to_path_buf()));
     }
     let pending = csr::pending(target)?;
+    let used = csr::used_keys(target, None)?;
     let former = csr::former_certificates(target)?;
     let (mut certs, mut refusals) = (BTreeMap::new(), Vec::new());
     for id in &ids {
-        match given(files, id, &pending, &inventory) {
+        match given(files, id, (&pending, &used), &inventory) {
             Ok(Ok(given)) if is_replaced(id, &given, &former, &inventory) => {
                 let why = format!(
                     "{id}.crt, or its key, was installed before, and replaced or lost since"
                 );
                 let hint = "remove it from the folder; for a new request: rescue-kit csr generate --out DIR";
+                refusals.push(refusal(id, &why, hint));
+            },
+            Ok(Ok(given)) if is_of_former_ca(id, &given, &inventory) => {
+                let why = format!("{id}.crt was signed by the former CA of a rotation");
+                let hint =
+                    "have the request signed by the new CA: `csr sign` needs --again for that";
                 refusals.push(refusal(id, &why, hint));
             },
             Ok(Ok(given)) => {
@@ -85,7 +95,7 @@ pub fn answers(
         refusal(id, &format!("{id}.crt is not in the folder"), hint)
     }));
     // The folder could have lost requests on the way, so the node's own list counts, too.
-    let open = open_requests(target, &pending, &certs)?;
+    let open = open_requests(target, &pending, &inventory, &certs)?;
     let requests = asked.iter().flat_map(|manifest| &manifest.requests);
     let mut waiting: Vec<String> = Vec::new();
     let requests = requests.filter(|entry| !ids.contains(&entry.id.as_str()));
@@ -113,11 +123,12 @@ pub fn answers(
     }
 }
 
-/// The requests that no run has installed since: the newest ones, and those that were made together with one of the answers. An installed key
-/// says nothing, because a request can reuse it.
+/// The requests that no run has installed since: the newest ones, those that were made together with one of the answers, and the last
+/// one for each certificate that is still in place. An installed key says nothing, because a request can reuse it.
 fn open_requests<'a>(
     target: &Target,
     pending: &'a [Pending],
+    inventory: &Inventory,
     answers: &BTreeMap<String, Given>,
 ) -> Result<Vec<&'a Entry>, CsrError> {
     let is_answered = |entry: &Entry| {
@@ -126,9 +137,20 @@ fn open_requests<'a>(
     };
     let mut open = Vec::new();
     for (index, Pending { manifest, .. }) in pending.iter().enumerate() {
-        if index == 0 || manifest.requests.iter().any(is_answered) {
+        let is_meant = index == 0 || manifest.requests.iter().any(is_answered);
+        let is_last = |entry: &Entry| {
+            let in_place = inventory
+                .credential(&entry.id)
+                .and_then(CredentialState::cert);
+            pending[..index]
+                .iter()
+                .all(|later| later.manifest.entry(&entry.id).is_none())
+                && in_place.is_none_or(|cert| cert.not_before < manifest.at.backdated())
+        };
+        let all = manifest.requests.iter();
+        let mut all = all.filter(|entry| is_meant || is_last(entry)).peekable();
+        if all.peek().is_some() {
             let used = csr::used_keys(target, Some(manifest.at))?;
-            let all = manifest.requests.iter();
             open.extend(all.filter(|entry| !used.contains(&entry.asks.spki_sha256)));
         }
     }
@@ -154,6 +176,25 @@ fn is_replaced(id: &str, given: &Given, former: &[Issued], inventory: &Inventory
     };
     let mut of_key = former.iter().filter(|old| old.public == leaf.key_digest());
     of_key.any(|old| !has_key || !is_in_place && is_same(old))
+}
+
+/// Whether an answer would be useless after `ca rotate drop`, although nothing is gained by it now. A certificate that is due may have to
+/// be renewed before the other nodes trust the new CA.
+fn is_of_former_ca(id: &str, given: &Given, inventory: &Inventory) -> bool {
+    let judge = || {
+        let credential = inventory.credential(id)?;
+        let authority = inventory.authority(&credential.signer)?;
+        let new_key = authority.new_key?;
+        let mut trusted = authority.chain.present()?.iter();
+        let new = trusted.find(|ca| ca.key_digest() == new_key)?;
+        let (leaf, others) = given.chain.split_first()?;
+        let signed = |cert: &Cert, issuer: &Cert| crypto::verify(cert, issuer).is_ok();
+        let defects = defect::of_credential(credential, inventory, RenewBefore::USUAL);
+        let is_needed = credential.anchor != Some(new_key) && defects.iter().any(Defect::is_due);
+        let is_of_new = chain::way(leaf, others, std::slice::from_ref(new), &signed).is_ok();
+        Some(!is_of_new && !is_needed && credential.cert() != Some(leaf))
+    };
+    judge() == Some(true)
 }
 
 /// Reads the folder's manifest. It is only used to recognise another node's folder and to list missing certificates.
@@ -183,7 +224,7 @@ fn asked(
 fn given(
     files: &Files,
     id: &str,
-    pending: &[Pending],
+    (pending, used): (&[Pending], &BTreeSet<Digest>),
     inventory: &Inventory,
 ) -> Result<Result<Given, Vec<Finding>>, CsrError> {
     let file = format!("{id}.crt");
@@ -214,9 +255,12 @@ fn given(
         return refuse("matches no request of this node", hint);
     };
     let in_place = inventory.credential(id).and_then(CredentialState::cert);
-    if answered > 0 && in_place.and_then(asks).is_some_and(|used| used <= answered) {
+    let was_installed = |(_, later): &(&Pending, &Entry)| used.contains(&later.asks.spki_sha256);
+    if answered > 0 && in_place.and_then(asks).is_some_and(|used| used <= answered)
+        || requests[..answered].iter().any(was_installed)
+    {
         return refuse(
-            "answers an earlier request, and a certificate for that or a later one is in place",
+            "answers an earlier request, and a certificate for that or a later one was installed",
             "have the newest request signed, or create another: rescue-kit csr generate --out DIR",
         );
     }

@@ -30,10 +30,10 @@ use crate::pki::utc::Utc;
 use crate::plan::csr_folder::{Entry, Manifest, ManifestError};
 use crate::plan::step::KeyPlan;
 
-/// The largest manifest that is read, in bytes: 64 MiB, room for 40,000 requests.
-const MANIFEST_LIMIT: u64 = 64 << 20;
+/// The largest copy of the node's own manifest that is read, in bytes.
+const KEPT_LIMIT: u64 = 64 << 20;
 
-/// The largest request or certificate file that is read, in bytes.
+/// The largest request, certificate or manifest that is read from a folder, in bytes. A manifest of that size has 600 requests.
 const PEM_LIMIT: u64 = 1 << 20;
 
 /// The node's own copy of the manifest, beside the keys.
@@ -123,7 +123,7 @@ fn pending(target: &Target) -> Result<Vec<Pending>, CsrError> {
     for name in names.filter(|name| run_dir::is_name(name)) {
         let path = requests_dir(target).join(name);
         let dir = target.state.run_dir(&path, false)?;
-        if let Some(json) = dir.read_within(KEPT, MANIFEST_LIMIT)? {
+        if let Some(json) = dir.read_within(KEPT, KEPT_LIMIT)? {
             let manifest = Manifest::parse(&json).map_err(|source| CsrError::Manifest {
                 path: path.join(KEPT),
                 source,

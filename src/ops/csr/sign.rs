@@ -14,7 +14,7 @@ use crate::host::parallel;
 use crate::node::profile::{ETCD_CAS, Profile};
 use crate::ops::csr::files::{Files, Text};
 use crate::ops::csr::signed::{Cap, Row, Shown, Signed, State, Times};
-use crate::ops::csr::{CsrError, MANIFEST_LIMIT, PEM_LIMIT};
+use crate::ops::csr::{CsrError, PEM_LIMIT};
 use crate::pki::cert::Cert;
 use crate::pki::chain;
 use crate::pki::crypto;
@@ -201,12 +201,7 @@ impl Signing<'_> {
         let refuse = |why: &str, hint| Ok(Some(Err(Row::refused(name, MANIFEST, why, hint))));
         let hint = "copy the folder again from where it was made";
         // Parsed JSON can take seventy times its size.
-        let limit = if is_limited(self.profile) {
-            PEM_LIMIT
-        } else {
-            MANIFEST_LIMIT
-        };
-        let json = match files.read(MANIFEST, limit) {
+        let json = match files.read(MANIFEST, PEM_LIMIT) {
             Ok(Some(json)) => json,
             Ok(None) => return Ok(None),
             Err(error) => return refuse(&unreadable(&error), hint),

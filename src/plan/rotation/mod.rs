@@ -362,7 +362,13 @@ impl OnNode<'_> {
 
     fn drop(&self, successor: Option<&Successor>) -> Result<RotationChange, Finding> {
         let refuse = |text: String, hint: &str| Err(refusal(self.authority, &text, hint));
-        if self.generations.other.is_empty() {
+        // Whoever can change the file can give any certificate the name of the new CA's issuer.
+        let has_stranger = successor.is_some_and(|new| {
+            let mut issuers = self.generations.signing[1..].iter();
+            new.chain[0] == *self.generations.signing[0]
+                && issuers.any(|cert| !new.chain.contains(cert))
+        });
+        if self.generations.other.is_empty() && !has_stranger {
             let key = self.generations.signing[0].key_digest();
             if successor.is_some_and(|new| new.chain[0].key_digest() != key) {
                 let hint = "begin with the first phase: rescue-kit ca rotate trust --from DIR";
@@ -384,7 +390,7 @@ impl OnNode<'_> {
             let hint = if leaf.external {
                 "replace it by hand; or check it, let only root change its files, and repeat the phase sign"
             } else {
-                "issue it anew: rescue-kit ca rotate sign --from DIR, or rescue-kit csr generate"
+                "issue it anew: rescue-kit ca rotate sign --from DIR, or rescue-kit csr generate --all --out DIR"
             };
             return refuse(text, hint);
         }
@@ -420,18 +426,21 @@ impl OnNode<'_> {
     fn remaining(&self, successor: Option<&Successor>) -> Result<Vec<&Cert>, Finding> {
         let refuse = |text: &str, hint: &str| Err(refusal(self.authority, text, hint));
         let Generations { signing, other, .. } = &self.generations;
-        let is_new = |certs: &[&Cert]| match successor {
-            Some(successor) => certs.contains(&&successor.chain[0]),
-            None => false,
+        let held = |cert: &Cert| {
+            signing
+                .iter()
+                .chain(other)
+                .copied()
+                .find(|own| *own == cert)
         };
-        let signs_new = is_new(signing)
-            || (successor.is_none() && self.generations.position() == Position::Signing);
-        if signs_new {
-            return Ok(signing.clone());
-        }
-        // Without the CA's key on this node, only the leaves show which CA signs.
-        if is_new(other) || (self.authority.external && successor.is_none()) {
-            return Ok(other.clone());
+        match successor {
+            Some(new) if held(&new.chain[0]).is_some() => {
+                return Ok(new.chain.iter().filter_map(held).collect());
+            },
+            None if self.generations.position() == Position::Signing => return Ok(signing.clone()),
+            // Without the CA's key on this node, only the leaves show which CA signs.
+            None if self.authority.external => return Ok(other.clone()),
+            _ => {},
         }
         refuse(
             "still signs with the older of its two CAs",
