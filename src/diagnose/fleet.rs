@@ -302,11 +302,14 @@ fn other_cas(seen: &[(&str, &Seen)]) -> Vec<Found> {
                 .filter_map(|(host, row)| Some((row.spki_sha256?, *host))),
         );
         // A host with another key must not hide a difference between the others.
-        let differs = |row: &Row| {
-            rows.iter().any(|(_, other)| {
-                other.spki_sha256 == row.spki_sha256 && other.sha256 != row.sha256
-            })
-        };
+        let mut of_key: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for (_, row) in &rows {
+            of_key
+                .entry(row.spki_sha256)
+                .or_default()
+                .insert(row.sha256);
+        }
+        let differs = |row: &Row| of_key[&row.spki_sha256].len() > 1;
         let renewed = rows.iter().filter(|(_, row)| differs(row));
         let certs = groups(renewed.filter_map(|(host, row)| Some((row.sha256?, *host))));
         [
