@@ -61,7 +61,15 @@
         command: "{{ rescue_kit_rotate }} rotate begin --out {{ rescue_kit_new }}"
       delegate_to: "{{ rescue_kit_first }}"
       run_once: true
+      register: rescue_kit_begun
       when: rescue_kit_phase == 'begin'
+
+    # `begin` leaves out a CA whose key it does not find, and the account of etcd can hide that key.
+    - name: Name the CAs that are left out
+      ansible.builtin.debug:
+        msg: "{{ rescue_kit_begun.stderr | trim }}"
+      run_once: true
+      when: rescue_kit_begun.stderr | default('') | trim | length > 0
 
     - name: Read the new keys
       rescue_kit.node.rescue_kit:
@@ -80,17 +88,6 @@
         quiet: true
       run_once: true
       when: rescue_kit_phase in ['trust', 'sign']
-
-    # `begin` leaves out a CA whose key it does not find, and the account of etcd can hide that key.
-    - name: Name the CAs that are left out
-      ansible.builtin.debug:
-        msg: "not rotated, because {{ rescue_kit_new }} on {{ rescue_kit_first }} has no successor: {{ rescue_kit_kept | join(', ') }}"
-      vars:
-        rescue_kit_kept: >-
-          {{ hostvars[rescue_kit_first].rescue_kit_state.result.authorities | default([]) | map(attribute='id')
-          | difference(rescue_kit_keys.files | map('splitext') | map('first')) | sort }}
-      run_once: true
-      when: rescue_kit_rotate == 'ca' and rescue_kit_phase != 'begin' and rescue_kit_keys.files | length > 0 and rescue_kit_kept | length > 0
 
     - name: Require that workers get no private key
       ansible.builtin.assert:

@@ -173,10 +173,14 @@ pub struct AuthorityState {
     /// The new key of an unfinished rotation, if a run on this node added it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_key: Option<Digest>,
+    /// Keys that the last phase of a rotation left in the file, and that are gone although no run dropped them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub vanished: Vec<Digest>,
 }
 
 /// A leaf certificate with its key.
 #[derive(Clone, Debug, Deserialize, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct CredentialState {
     /// The id in the profile.
     pub id: String,
@@ -208,6 +212,9 @@ pub struct CredentialState {
     /// Another account can change the file, and neither the CA's signature nor the key shows that the certificate is its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_be_planted: bool,
+    /// It is a certificate of etcd's CA, and another account can change its file.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_changeable: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chosen: Option<Chosen>,
     /// File names beside a versioned link that exist already.
@@ -501,7 +508,14 @@ impl Inventory {
                 .find_map(|change| change.added().next())
         };
         for ca in &mut self.authorities {
-            ca.new_key = new_key(ca.trusted_keys());
+            let keys = ca.trusted_keys();
+            let own = ca.cert().map(Cert::key_digest);
+            let last = changes
+                .iter()
+                .rfind(|change| own.is_some_and(|own| change.after.contains(&own)));
+            let left = last.into_iter().flat_map(|change| &change.after);
+            ca.vanished = left.filter(|key| !keys.contains(key)).copied().collect();
+            ca.new_key = new_key(keys);
         }
         for pair in &mut self.key_pairs {
             pair.new_key = new_key(pair.trusted_keys());

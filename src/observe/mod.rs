@@ -159,6 +159,8 @@ pub fn observe(
         if let Some(ca) = authorities.iter().find(|ca| ca.id == credential.signer) {
             let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
             credential.may_be_planted = writers.may_be_planted(credential, ca, key_owner);
+            credential.is_changeable =
+                ETCD_CAS.iter().any(|id| ca.is(id)) && !writers.is_roots(credential);
             let chosen = writers.chosen(credential, ca, &reader, profile);
             credential.chosen = chosen.or_else(|| {
                 writers.borrowed(credential, ca, key_owner, (profile, &facts, &authorities))
@@ -242,6 +244,7 @@ fn authorities(
             chain,
             external: authority.external && key == Observed::Absent,
             may_be_planted: false,
+            vanished: Vec::new(),
             key,
             copies: Vec::new(),
             signing: Vec::new(),
@@ -525,6 +528,7 @@ fn blank(id: &str, rule: &Credential) -> CredentialState {
         shares: None,
         flaw: None,
         may_be_planted: false,
+        is_changeable: false,
         chosen: None,
         taken: Vec::new(),
         optional: rule.optional,

@@ -170,9 +170,7 @@ pub fn plan(target: &Target, policy: &Policy) -> Result<(Inventory, Plan), Rescu
         add_copies(target, &mut inventory, false);
     }
     // During a rotation, the inventory has them already.
-    let is_beginning =
-        |rotation: &Rotation| rotation.phase == Phase::Trust && !inventory.may_be_rotating();
-    if rotation.is_some_and(is_beginning) {
+    if rotation.is_some() && !inventory.may_be_rotating() {
         inventory.add_rotations(&runs::rotations(target));
     }
     origin::refuse_changed_authorities(&inventory, policy)?;
@@ -185,7 +183,6 @@ pub fn plan(target: &Target, policy: &Policy) -> Result<(Inventory, Plan), Rescu
     };
     if rotation.is_some_and(publishes) && plan.phases.commit.is_empty() && inventory.live.is_some()
     {
-        inventory.add_rotations(&runs::rotations(target));
         let drops = rotation.is_some_and(Rotation::drops_copies);
         add_copies(target, &mut inventory, drops);
         plan = plan::plan(&inventory, &target.profile, policy)?;

@@ -86,7 +86,7 @@ impl CertError {
     /// What helps, if that does not depend on where the file came from.
     pub fn hint(&self) -> Option<&'static str> {
         matches!(self, Self::Ambiguous).then_some(
-            "use what openssl finds in it: openssl crl2pkcs7 -nocrl -certfile FILE | openssl pkcs7 -print_certs -out NEW",
+            "get it again from its issuer, as PEM and nothing else; do not convert this file, which somebody may have changed",
         )
     }
 }

@@ -3,8 +3,6 @@
 //! Alternative names: those of the node's own old certificate stay. `names_to_add` adds the profile's `san.require`, `--san` and the
 //! names in `--template`.
 
-use std::path::Path;
-
 use crate::diagnose::defect;
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
@@ -21,7 +19,7 @@ use crate::pki::name::{Attribute, quoted};
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 use crate::plan::step::{KeyPlan, Origin, Recipe, Slot, Source, Stage};
-use crate::plan::{Given, Policy, may_sign};
+use crate::plan::{Given, Policy};
 
 /// The default validity of a leaf in seconds, the same as kubeadm's.
 const YEAR: i64 = 365 * Utc::DAY;
@@ -48,7 +46,6 @@ pub fn recipe(
     if let Some(given) = policy.given.get(&credential.id) {
         return supplied(credential, given);
     }
-    refuse_choice_of_former_signer(credential, inventory, policy)?;
     let over = policy.templates.get(&credential.id);
     let (origin, mut add) = origin(credential, inventory, profile, rule, policy)?;
     add.extend(names_to_add(credential, policy, over, &origin));
@@ -242,8 +239,10 @@ fn origin(
         .cert()
         .filter(|_| defect::foreign_node(credential, inventory).is_none());
     let vouched = match own {
-        Some(old) => vouched(old, credential, inventory, profile),
-        None => Vouched::Nothing,
+        Some(old) if !is_chosen_for_company(credential, policy) => {
+            vouched(old, credential, inventory, profile)
+        },
+        _ => Vouched::Nothing,
     };
     let own = own.filter(|_| vouched != Vouched::Nothing);
     // In a rotation, the former CA has signed it.
@@ -366,37 +365,12 @@ fn refuse_choice_of_others(
     })
 }
 
-/// Refuses to have a company's CA repeat what an account, such as that of etcd, could sign for itself with the former CA's key. The
-/// subject and the names would then count wherever the company's root does.
-fn refuse_choice_of_former_signer(
-    credential: &CredentialState,
-    inventory: &Inventory,
-    policy: &Policy,
-) -> Result<(), Finding> {
-    let (Some(rotation), Some(ca)) = (&policy.rotation, inventory.authority(&credential.signer))
-    else {
-        return Ok(());
-    };
-    let successor = rotation.authorities.get(&ca.id).and_then(Option::as_ref);
-    let is_of_account = |path: &Path| {
-        let meta = inventory.version(path).map(|version| &version.meta);
-        meta.is_some_and(|meta| !may_sign(meta.uid, inventory) || meta.mode & 0o022 != 0)
-    };
-    let file = credential
-        .files()
-        .map_or_else(|| credential.path().as_path(), |(cert, _)| cert);
-    if successor.is_none_or(|new| new.chain[0].self_issued())
-        || !is_of_account(&ca.key_path)
-        || !is_of_account(file)
-    {
-        return Ok(());
-    }
-    let why = "belongs to an account that has the former CA's key, and would keep its subject and names under another issuer's CA";
-    let hint = "replace the file by a copy of root's with the mode 0644, then check that copy: openssl x509 -noout -subject -ext subjectAltName -in FILE";
-    Err(Finding {
-        code: Code::ForeignOwner,
-        ..refusal(credential, why, hint)
-    })
+/// Whether a company's CA would repeat what etcd's account could sign for itself with a former CA's key. Subject, names and usages would
+/// then count wherever the company's root does.
+fn is_chosen_for_company(credential: &CredentialState, policy: &Policy) -> bool {
+    let rotation = policy.rotation.as_ref();
+    let successor = rotation.and_then(|all| all.authorities.get(&credential.signer)?.as_ref());
+    credential.is_changeable && successor.is_some_and(|new| !new.chain[0].self_issued())
 }
 
 /// Refuses new names that only the configuration in a copied tree asks for, unless the CA is etcd's own. With the name of the API

@@ -12,6 +12,7 @@ use crate::plan::recipe;
 use crate::plan::step::{KeyPlan, Slot, Source, Stage};
 
 /// A file replacement that has no step id yet.
+#[derive(Clone)]
 pub(super) struct Replacement {
     pub(super) at: Place,
     pub(super) parts: Vec<(Slot, Source)>,

@@ -640,9 +640,7 @@ fn a_ca_file_in_which_openssl_finds_another_certificate_is_refused() {
             refused 'is not plain PEM text' run --ca-from copy --check
             refused 'is not plain PEM text' ca rotate trust --from copy --check
             refused 'is not plain PEM text' ca bundle copy/ca.crt
-        done
-        eval "$(tr -s ' \n\\' ' ' <~/said | grep -o 'openssl crl2pkcs7.*' | sed 's|FILE|copy/ca.crt|; s|NEW|plain.crt|')"
-        rk ca bundle plain.crt"#;
+        done"#;
     with_stick("ext4", script);
 }
 
@@ -833,13 +831,17 @@ fn a_password_in_the_address_of_a_server_gets_into_no_audit() {
 
 #[test]
 fn a_certificate_from_an_audit_is_no_answer() {
-    let script = r#"rk run --all --only apiserver --key reuse --validity 40d --san apiserver=withdrawn.example --yes
+    let script = r#"cp "$pki/apiserver.crt" first.crt
+        rk run --all --only apiserver --key reuse --validity 40d --san apiserver=withdrawn.example --yes
         mv "$pki/apiserver.crt" former.crt
         rk csr generate --only apiserver --key reuse --out stick/cp1; cp former.crt stick/cp1/apiserver.crt
         refused 'was installed before' csr install stick/cp1 --yes
         rm stick/cp1/apiserver.crt
         rk csr sign stick/cp1 --without-digest --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
-        rk csr install stick/cp1 --yes"#;
+        cp first.crt "$pki/apiserver.crt"; rk csr install stick/cp1 --yes; rk rollback --yes
+        export RESCUE_KIT_NOW="$(date -u -d '9 days' +%FT%TZ)"
+        rk csr generate --all --only apiserver --key reuse --out stick/later; cp stick/cp1/apiserver.crt stick/later
+        refused 'is older than the newest request' csr install stick/later --yes"#;
     with_stick("ext4", script);
 }
 
@@ -863,16 +865,17 @@ fn a_rotation_hints_at_no_flag_that_it_lacks() {
 }
 
 #[test]
-fn the_former_ca_of_a_rotation_answers_only_for_a_due_certificate() {
+fn an_answer_of_the_former_ca_of_a_rotation_is_named() {
     let script = r#"cp "$pki"/ca.crt "$pki"/ca.key .; rk ca rotate begin ca --out new --yes; rk ca rotate trust --from new --yes
         answer() {
             export RESCUE_KIT_NOW="$(date -u -d "$2 hours" +%FT%TZ)"
             rm -rf stick/cp1; rk csr generate --all --only apiserver --out stick/cp1
             openssl x509 -req -in stick/cp1/apiserver.csr -CA "$1.crt" -CAkey "$1.key" -copy_extensions copyall -days 99 -out stick/cp1/apiserver.crt
         }
-        answer ca 1; refused 'signed by the former CA' csr install stick/cp1 --yes
-        rm "$pki/apiserver.crt"; rk csr install stick/cp1 --yes; rk csr install stick/cp1 --yes
-        answer new/ca 2; rk csr install stick/cp1 --yes"#;
+        warnings() { rk csr install stick/cp1 --yes 2>said >&2; grep -c 'warning: the former CA' said; }
+        rm -r root/var/lib/rescue-kit/runs
+        answer ca 1; [ "$(warnings)" = 1 ]
+        answer new/ca 2; [ "$(warnings)" = 0 ]; cmp stick/cp1/apiserver.crt "$pki/apiserver.crt""#;
     with_stick("ext4", script);
 }
 
@@ -905,11 +908,11 @@ fn a_companys_ca_repeats_nothing_that_etcds_account_could_sign() {
     let script = r#"mkdir new; openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=company -days 9000 -keyout root.key -out root.crt
         openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=below -days 3000 -CA root.crt -CAkey root.key -keyout new/etcd-ca.key -out new/etcd-ca.crt
         cat root.crt >>new/etcd-ca.crt; chown -R 998 "$pki/etcd"; rk ca rotate trust --from new --yes
-        refused "has the former CA's key" ca rotate sign --from new --yes
-        for name in server peer healthcheck-client; do
-            install -m 644 "$pki/etcd/$name.crt" copy; mv copy "$pki/etcd/$name.crt"
-        done
+        own=$pki/etcd/healthcheck-client
+        openssl req -x509 -key "$own.key" -CA "$pki/etcd/ca.crt" -CAkey "$pki/etcd/ca.key" -subj /CN=chosen -out "$own.crt" \
+            -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:chosen.example -addext extendedKeyUsage=clientAuth,codeSigning
         rk ca rotate sign --from new --yes; rk ca rotate drop --from new --yes
+        openssl x509 -in "$own.crt" -noout -text >said; grep 'Issuer: CN = below' said; [ -z "$(grep 'chosen\|Code Signing' said)" ]
         openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=company -keyout own.key -out own.crt
         { openssl x509 -in new/etcd-ca.crt; cat own.crt; } >"$pki/etcd/ca.crt"
         rk ca rotate drop --from new --yes; openssl x509 -in new/etcd-ca.crt | cmp - "$pki/etcd/ca.crt""#;
@@ -922,5 +925,23 @@ fn a_huge_certificate_file_is_replaced_unread() {
         for _ in $(seq 11); do cat "$own" "$own" >twice; cp twice "$own"; done
         rk inspect | tr -s ' \n' ' ' | grep 'has more than 1 MiB'
         rk run --yes; [ "$(grep -c BEGIN "$own")" = 1 ]"#;
+    with_stick("ext4", script);
+}
+
+/// etcd reads its CAs only when it starts, and takes blocks with any label.
+#[test]
+fn drop_writes_the_file_although_an_account_has_hidden_the_former_ca() {
+    let script = r#"own=$pki/etcd/ca; cp "$own.crt" "$own.key" .; rk ca rotate begin etcd-ca --out new --yes
+        for phase in trust sign; do rk ca rotate $phase --from new --yes; done
+        removed() { cat new/etcd-ca.crt; }
+        renamed() { removed; sed 's/CERTIFICATE/EC PARAMETERS/' ca.crt; }
+        issuer() {
+            openssl req -x509 -key ca.key -subj /CN=issuer -out issuer.crt
+            openssl x509 -in new/etcd-ca.crt -CA issuer.crt -CAkey ca.key -days 3000; cat issuer.crt
+        }
+        for make in removed renamed issuer; do
+            $make >"$own.crt"; rk ca rotate drop --from new --yes | grep 'issued 0 certificates, replaced'; cmp new/etcd-ca.crt "$own.crt"
+            rk ca rotate drop --from new --yes | grep 'nothing to do'; rk rollback --yes
+        done"#;
     with_stick("ext4", script);
 }

@@ -219,6 +219,13 @@ fn install(
             &answers.waiting.join(", "),
         ));
     }
+    if !answers.of_former_ca.is_empty() {
+        let why = format!(
+            "the former CA of a rotation signed {}; before the phase drop, have the new one sign: rescue-kit csr generate --all --out DIR",
+            answers.of_former_ca.join(", ")
+        );
+        stderr(&labelled("warning:", "warning:", &why));
+    }
     if answers.given.is_empty() && also == AlsoRenew::Nothing {
         let inventory = target.observe(false, Depth::Running)?;
         return Ok(nothing(context, &target, &inventory, !only.is_empty()));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::apply::journal::Issued;
-use crate::diagnose::defect::{self, Defect, RenewBefore};
+use crate::diagnose::ca_generations::{Generations, Position};
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::node::inventory::{CredentialState, Inventory};
 use crate::observe::Depth;
@@ -32,6 +32,8 @@ pub struct Answers {
     pub given: BTreeMap<String, Given>,
     /// The ids without a certificate so far, in the manifest's order.
     pub waiting: Vec<String>,
+    /// The ids whose certificates the former CA of a rotation has signed.
+    pub of_former_ca: Vec<String>,
 }
 
 /// A signed certificate with its request.
@@ -76,12 +78,6 @@ pub fn answers(
                 let hint = "remove it from the folder; for a new request: rescue-kit csr generate --out DIR";
                 refusals.push(refusal(id, &why, hint));
             },
-            Ok(Ok(given)) if is_of_former_ca(id, &given, &inventory) => {
-                let why = format!("{id}.crt was signed by the former CA of a rotation");
-                let hint =
-                    "have the request signed by the new CA: `csr sign` needs --again for that";
-                refusals.push(refusal(id, &why, hint));
-            },
             Ok(Ok(given)) => {
                 certs.insert((*id).to_owned(), given);
             },
@@ -114,7 +110,11 @@ pub fn answers(
         }
     }
     if refusals.is_empty() {
+        let of_former_ca = certs
+            .iter()
+            .filter(|(id, given)| is_of_former_ca(id, given, &inventory));
         Ok(Answers {
+            of_former_ca: of_former_ca.map(|(id, _)| id.clone()).collect(),
             given: certs,
             waiting,
         })
@@ -178,23 +178,23 @@ fn is_replaced(id: &str, given: &Given, former: &[Issued], inventory: &Inventory
     of_key.any(|old| !has_key || !is_in_place && is_same(old))
 }
 
-/// Whether an answer would be useless after `ca rotate drop`, although nothing is gained by it now. A certificate that is due may have to
-/// be renewed before the other nodes trust the new CA.
+/// Whether an answer will be useless after `ca rotate drop`. It is needed all the same until the other nodes trust the new CA.
 fn is_of_former_ca(id: &str, given: &Given, inventory: &Inventory) -> bool {
     let judge = || {
-        let credential = inventory.credential(id)?;
-        let authority = inventory.authority(&credential.signer)?;
-        let new_key = authority.new_key?;
-        let mut trusted = authority.chain.present()?.iter();
-        let new = trusted.find(|ca| ca.key_digest() == new_key)?;
+        let authority = inventory.authority(&inventory.credential(id)?.signer)?;
+        let cas = Generations::of(authority)?;
+        let new = match cas.position() {
+            Position::Settled => return None,
+            Position::Trusted => cas.other[0],
+            Position::Signing => cas.signing[0],
+        };
         let (leaf, others) = given.chain.split_first()?;
         let signed = |cert: &Cert, issuer: &Cert| crypto::verify(cert, issuer).is_ok();
-        let defects = defect::of_credential(credential, inventory, RenewBefore::USUAL);
-        let is_needed = credential.anchor != Some(new_key) && defects.iter().any(Defect::is_due);
-        let is_of_new = chain::way(leaf, others, std::slice::from_ref(new), &signed).is_ok();
-        Some(!is_of_new && !is_needed && credential.cert() != Some(leaf))
+        chain::way(leaf, others, std::slice::from_ref(new), &signed)
+            .err()
+            .map(drop)
     };
-    judge() == Some(true)
+    judge().is_some()
 }
 
 /// Reads the folder's manifest. It is only used to recognise another node's folder and to list missing certificates.
@@ -309,11 +309,12 @@ fn given(
 /// Whether an answer to a request that reuses its key was kept from an earlier one. A CA may date a certificate back by a day or two.
 fn is_earlier(leaf: &Cert, installed: Option<&Cert>, asked: Utc) -> bool {
     let is_old = leaf.not_before < asked.plus(-2 * Utc::DAY);
-    installed.map_or(is_old, |installed| {
+    let is_before = |installed: &Cert| {
         leaf.not_before < installed.not_before
             && installed.not_before <= asked
-            && (is_old || leaf.not_after < installed.not_after)
-    })
+            && leaf.not_after < installed.not_after
+    };
+    installed != Some(leaf) && (is_old || installed.is_some_and(is_before))
 }
 
 /// Finds the certificate's key: the one generated with the request, else the installed one.

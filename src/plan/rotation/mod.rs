@@ -362,22 +362,23 @@ impl OnNode<'_> {
 
     fn drop(&self, successor: Option<&Successor>) -> Result<RotationChange, Finding> {
         let refuse = |text: String, hint: &str| Err(refusal(self.authority, &text, hint));
-        // Whoever can change the file can give any certificate the name of the new CA's issuer.
-        let has_stranger = successor.is_some_and(|new| {
-            let mut issuers = self.generations.signing[1..].iter();
-            new.chain[0] == *self.generations.signing[0]
-                && issuers.any(|cert| !new.chain.contains(cert))
-        });
-        if self.generations.other.is_empty() && !has_stranger {
-            let key = self.generations.signing[0].key_digest();
-            if successor.is_some_and(|new| new.chain[0].key_digest() != key) {
+        if self.generations.other.is_empty() {
+            let (own, issuers) = (self.generations.signing[0], &self.generations.signing[1..]);
+            if successor.is_some_and(|new| new.chain[0].spki != own.spki) {
                 let hint = "begin with the first phase: rescue-kit ca rotate trust --from DIR";
                 return refuse(
                     "is still the former one: this node does not trust the new CA".to_owned(),
                     hint,
                 );
             }
-            return Ok(self.distrust_others());
+            // Whoever can change the file can pass the former CA off as an issuer, or take it out while its server goes on trusting it.
+            let is_dropped = |new: &Successor| {
+                self.authority.vanished.is_empty()
+                    && issuers.iter().all(|cert| new.chain.contains(cert))
+            };
+            if successor.is_none_or(is_dropped) {
+                return Ok(self.distrust_others());
+            }
         }
         let stays = self.remaining(successor)?;
         let mut others = leaves_of_other_cas(self.authority, &stays, self.inventory);
@@ -396,7 +397,9 @@ impl OnNode<'_> {
         }
         let chain: Vec<Cert> = stays.iter().map(|cert| (*cert).clone()).collect();
         let mut replacements = self.anchors(&chain, "the former CA is no longer trusted");
-        let signs = stays.contains(&self.generations.signing[0]);
+        let signs = stays
+            .iter()
+            .any(|cert| cert.spki == self.generations.signing[0].spki);
         replacements.extend(if !(signs || self.authority.external) {
             signer::stop_signing(self.authority, self.inventory, self.profile)?
         } else if chain.len() == 1 {
@@ -405,7 +408,22 @@ impl OnNode<'_> {
             // The chain is an intermediate CA and its root, so the signer still needs a file of its own.
             Vec::new()
         });
-        Ok(self.done(replacements, chain))
+        let own = replacements
+            .first()
+            .cloned()
+            .filter(|_| !self.authority.vanished.is_empty());
+        let mut change = self.done(replacements, chain);
+        // The CA's file may be right already. It is written all the same, so that its readers are restarted.
+        if let Some(own) = own
+            && change
+                .replacements
+                .iter()
+                .all(|(_, new)| new.at != own.1.at)
+        {
+            change.replacements.push(own);
+        }
+        change.keys.before.extend(&self.authority.vanished);
+        Ok(change)
     }
 
     /// Takes CAs out of kubeconfigs that are not in the CA's own file.
@@ -423,19 +441,13 @@ impl OnNode<'_> {
     }
 
     /// The certificates that remain trusted.
-    fn remaining(&self, successor: Option<&Successor>) -> Result<Vec<&Cert>, Finding> {
+    fn remaining<'s>(&'s self, successor: Option<&'s Successor>) -> Result<Vec<&'s Cert>, Finding> {
         let refuse = |text: &str, hint: &str| Err(refusal(self.authority, text, hint));
         let Generations { signing, other, .. } = &self.generations;
-        let held = |cert: &Cert| {
-            signing
-                .iter()
-                .chain(other)
-                .copied()
-                .find(|own| *own == cert)
-        };
+        let is_held = |cert: &&Cert| signing.iter().chain(other).any(|own| own.spki == cert.spki);
         match successor {
-            Some(new) if held(&new.chain[0]).is_some() => {
-                return Ok(new.chain.iter().filter_map(held).collect());
+            Some(new) if is_held(&&new.chain[0]) => {
+                return Ok(new.chain.iter().filter(is_held).collect());
             },
             None if self.generations.position() == Position::Signing => return Ok(signing.clone()),
             // Without the CA's key on this node, only the leaves show which CA signs.

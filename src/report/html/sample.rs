@@ -163,6 +163,7 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
         kubeconfig: None,
         flaw: None,
         may_be_planted: false,
+        is_changeable: false,
         chosen: None,
         taken: Vec::new(),
         optional: false,
@@ -193,6 +194,7 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
         authorities: vec![AuthorityState {
             new_key: None,
             may_be_planted: false,
+            vanished: Vec::new(),
             copies: Vec::new(),
             signing: Vec::new(),
             crowded: Vec::new(),
