@@ -114,8 +114,8 @@
     - name: Require the phase before
       ansible.builtin.assert:
         that:
-          # `sign` itself names a copy in the API that lacks the new CA, which any tenant can cause.
-          - not rescue_kit_left.result.changed | default(false) or rescue_kit_phase == 'sign' and rescue_kit_steps | length == 0
+          # Any tenant can keep his copy of the CAs from being updated. The next phase names it.
+          - not rescue_kit_left.result.changed | default(false) or rescue_kit_left.result.plan is defined and rescue_kit_steps | length == 0
           - rescue_kit_phase != 'drop' or not rescue_kit_is_worker or rescue_kit_of_former_ca | length == 0
         fail_msg: >-
           this node has not finished the phase `{{ rescue_kit_before[rescue_kit_phase] }}`: repeat that first. A worker's kubelet-serving

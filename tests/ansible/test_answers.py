@@ -53,6 +53,7 @@ class AnswersOfNodes(unittest.TestCase):
     def test_what_keeps_a_working_node_from_being_well_is_a_warning(self):
         said = b'{"verdict": {"reasons": [{"text": "still trusts a CA", "hint": "drop it"}]}}'
         self.assertEqual(rescue_kit.ended("verify", 0, {"stdout": said, "stderr": b""})["warnings"], ["still trusts a CA; drop it"])
+        self.assertNotIn("warnings", rescue_kit.ended("run", 0, {"stdout": b'{"verdict": null}', "stderr": b""}))
 
     def test_links_are_left_out(self):
         self.assertEqual(rescue_kit.unpacked(answer("ln -s /etc/shadow stdout")), {})

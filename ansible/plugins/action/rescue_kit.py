@@ -308,7 +308,8 @@ def ended(command, status, left):
     made = {name.removeprefix("work/"): content.decode(errors="replace") for name, content in left.items() if name.startswith("work/")}
     # A node that "works, but" succeeds, and nobody would read why.
     if not status and (reasons := sentences(answer)):
-        result["warnings"] = reasons[:MOST_WARNINGS]
+        more = [f"and {len(reasons) - MOST_WARNINGS} more; on the node: rescue-kit verify"] if len(reasons) > MOST_WARNINGS else []
+        result["warnings"] = reasons[:MOST_WARNINGS] + more
     return {**result, "failed": False, "files": made, "result": answer, "stderr": stderr}
 
 
@@ -333,5 +334,5 @@ def sentences(answer):
         whole = {"text": ": ".join([error["text"], *error["causes"]]), "hint": "; ".join(error["hints"])}
         found = error["refusals"] or [whole]
     else:
-        found = answer.get("verdict", {}).get("reasons", [])
+        found = (answer.get("verdict") or {}).get("reasons", [])
     return [printable(f"{one['text']}; {one['hint']}".removesuffix("; ")) for one in found]
