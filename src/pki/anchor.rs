@@ -81,6 +81,22 @@ impl Anchors {
         mended
     }
 
+    /// As [`Self::compare`] and [`Self::mended`], for a copy that Kubernetes made. If it has only a former CA, as after a rotation without
+    /// the API, it gets the CA with the same name.
+    pub fn of_kubernetes(&self, mut certs: Vec<Cert>) -> (Copied, Vec<Cert>) {
+        let former = certs.iter().find(|cert| self.is_former(cert));
+        if let Some(former) = former.filter(|_| self.compare(&certs) == Copied::Foreign) {
+            let signing = self.sets.iter().filter_map(|set| set.first());
+            let successors: Vec<&Cert> =
+                signing.filter(|ca| ca.subject == former.subject).collect();
+            if let [successor] = successors[..] {
+                certs.push(successor.clone());
+            }
+            return (Copied::Former, self.mended(certs));
+        }
+        (self.compare(&certs), self.mended(certs))
+    }
+
     /// The CA files of which `certs` has a current or an earlier certificate.
     fn matching(&self, certs: &[Cert]) -> impl Iterator<Item = &Vec<Cert>> {
         let sets = self.sets.iter().filter(|set| !set.is_empty());
@@ -153,6 +169,24 @@ mod tests {
         assert_eq!(compare(&dropped, &[&new, &renewed]), Copied::Former);
         assert_eq!(compare(&dropped, &[&new]), Copied::Same);
         assert_eq!(compare(&anchors(&[&new], &[&new]), &[&new]), Copied::Same);
+    }
+
+    #[test]
+    fn a_copy_of_kubernetes_with_only_a_former_ca_gets_its_successor() {
+        let (old, new, twin) = (ca("a", 1, 1), ca("a", 2, 2), ca("a", 3, 3));
+        let mut anchors = Anchors {
+            sets: vec![vec![ca("b", 4, 4)], vec![new.clone()]],
+            former: vec![old.key_digest()],
+        };
+        assert_eq!(
+            anchors.of_kubernetes(vec![old.clone()]),
+            (Copied::Former, vec![new])
+        );
+        anchors.sets.push(vec![twin]);
+        assert_eq!(
+            anchors.of_kubernetes(vec![old]),
+            (Copied::Former, Vec::new())
+        );
     }
 
     #[test]

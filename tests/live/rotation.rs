@@ -512,6 +512,6 @@ END";
         "cp1",
         &format!("{kubectl} delete validatingadmissionpolicy keep"),
     );
-    lab.kit("cp1", &["resume", "--yes"]).ok();
+    turn(&lab, "cp1", "drop").ok();
     assert_forgotten(&lab, &["cp1"], &new);
 }

@@ -161,14 +161,16 @@ fn of_servers(kube: &Kube, anchors: &Anchors) -> Result<Option<Copy>, KubeError>
     let mut worst = None;
     for (key, text) in data {
         let certs = certs_in(text.as_str().unwrap_or_default());
-        let state = anchors.compare(&certs);
+        let (state, updated) = anchors.of_kubernetes(certs.clone());
         if state == Copied::Foreign {
             continue;
         }
         worst = worst.max(Some(state));
         // Each API server adds missing certificates itself, so only removals need a patch.
-        let updated = anchors.mended(certs.clone());
-        if updated.len() < certs.len() {
+        let removes = certs
+            .iter()
+            .any(|cert| updated.iter().all(|kept| kept.spki != cert.spki));
+        if (removes || updated.len() < certs.len()) && !updated.is_empty() {
             change.insert(key.clone(), Value::String(pem(&updated)));
         }
     }
@@ -193,16 +195,15 @@ fn cluster_info(kube: &Kube, anchors: &Anchors) -> Result<Option<Copy>, KubeErro
         .lines()
         .find_map(|line| line.trim().strip_prefix("certificate-authority-data:"));
     let data = data.map(str::trim).unwrap_or_default();
-    let certs = decoded(data);
-    let state = anchors.compare(&certs);
+    let (state, updated) = anchors.of_kubernetes(decoded(data));
     if state == Copied::Foreign {
         return Ok(None);
     }
-    let new = text.replace(data, &encoded(&anchors.mended(certs)));
+    let new = text.replace(data, &encoded(&updated));
     Ok(Some(Copy {
         subject: "configmap kube-public/cluster-info".to_owned(),
         state,
-        patch: (state != Copied::Same)
+        patch: (state != Copied::Same && !updated.is_empty())
             .then(|| (path.to_owned(), json!({ "data": { "kubeconfig": new } }))),
         by: Writer::Kubeadm,
     }))
@@ -257,8 +258,12 @@ fn encoded(certs: &[Cert]) -> String {
     STANDARD.encode(pem(certs))
 }
 
+/// Skips damaged blocks, as Go does.
 fn certs_in(text: &str) -> Vec<Cert> {
-    Cert::all_from_pem(text.as_bytes()).unwrap_or_default()
+    let blocks = text.split("-----BEGIN ").skip(1);
+    let parsed =
+        blocks.filter_map(|rest| Cert::all_from_pem(format!("-----BEGIN {rest}").as_bytes()).ok());
+    parsed.flatten().collect()
 }
 
 fn pem(certs: &[Cert]) -> String {
