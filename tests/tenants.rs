@@ -324,6 +324,26 @@ fn a_secret_with_the_label_of_a_tenant_and_another_name_is_refused() {
     }
 }
 
+#[test]
+fn secrets_with_the_labels_of_two_layouts_need_the_name_of_one() {
+    let node = exported("vcluster", "expired");
+    let text = String::from_utf8(node.read("certs.yaml")).unwrap();
+    let label = text
+        .lines()
+        .find(|line| line.contains("vcluster-name: "))
+        .unwrap();
+    let other = label.replace("vcluster-name", "kamaji.clastix.io/name");
+    node.write(
+        "certs.yaml",
+        text.replace(label, &format!("{label}\n{other}")),
+    );
+    node.run(&["run", "--yes"])
+        .exits(5)
+        .says("has Secrets of the layouts vcluster and kamaji");
+    node.run(&["run", "--yes", "--profile", "vcluster"])
+        .exits(0);
+}
+
 /// kubectl splits paths at commas, expands patterns, and follows links on this machine, not below the root.
 #[test]
 fn a_manifest_that_kubectl_could_take_for_another_file_is_refused() {

@@ -224,11 +224,34 @@ fn below_root(choice: &Choice) -> Result<(Disk, Profile), TargetError> {
         return Ok((disk, profile));
     }
     let disk = Disk::open_secrets(root)?;
-    refuse_several(&disk, &profile, &root.display().to_string(), false)?;
+    let place = root.display().to_string();
+    if choice.profile.is_none() {
+        refuse_other_layouts(&disk, &profile, &place)?;
+    }
+    refuse_several(&disk, &profile, &place, false)?;
     for tenant in tenants(&disk, &profile)? {
         refuse_mixed(&disk, &profile, &tenant)?;
     }
     Ok((disk, profile))
+}
+
+/// Refuses exported Secrets that also have the label of another layout.
+fn refuse_other_layouts(disk: &Disk, profile: &Profile, place: &str) -> Result<(), TargetError> {
+    let has_secrets =
+        |name: &&str| builtin::recognition(name).is_some_and(|known| known.has_secrets);
+    for name in builtin::names()
+        .filter(has_secrets)
+        .filter(|name| *name != profile.name)
+    {
+        let other = named(&ProfileChoice::Named(name.to_owned()))?;
+        if !tenants(disk, &other)?.is_empty() {
+            return Err(TargetError::Layouts {
+                place: place.to_owned(),
+                names: [profile.name.clone(), other.name],
+            });
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a manifest that has anything else than the Secrets that the layout gives to a tenant: the operator applies the whole file.
