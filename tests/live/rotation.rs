@@ -1,6 +1,6 @@
 //! Replaces the CAs and the token key of a running cluster while a client writes and machines join.
 
-use crate::control_plane::{ControlPlane, Ran};
+use crate::control_plane::{BINARY, ControlPlane, Ran};
 use crate::expired::assert_nothing_to_do;
 use crate::meter::Meter;
 
@@ -508,10 +508,38 @@ END";
     let words = ["ca", "rotate", "drop", "--yes", "--deadline", "20s"];
     let ran = lab.kit("cp1", &words);
     assert_ne!(ran.says("cannot take the former CA out of the API").code, 0);
+    // This run replaces no file, and is killed while it waits.
+    let killed = format!(
+        "{BINARY} ca rotate drop --yes --progress json >/dev/null 2>/tmp/said & pid=$!
+         until grep -q 'the copies of CAs in the API' /tmp/said; do kill -0 $pid; done
+         kill -KILL $pid"
+    );
+    lab.shell("cp1", &killed);
     lab.shell(
         "cp1",
         &format!("{kubectl} delete validatingadmissionpolicy keep"),
     );
-    turn(&lab, "cp1", "drop").ok();
+    lab.kit("cp1", &["resume", "--yes"]).ok();
     assert_forgotten(&lab, &["cp1"], &new);
+}
+
+#[test]
+fn a_former_ca_that_is_alone_in_cluster_info_is_noticed_and_replaced() {
+    let lab = ControlPlane::one();
+    let former = lab.shell("cp1", &format!("cat {PKI}/ca.crt"));
+    begin(&lab, &["ca"]);
+    for phase in ["trust", "sign", "drop"] {
+        let words = ["ca", "rotate", phase, "--from", NEW, "--yes"];
+        lab.kit(
+            "cp1",
+            &[&words[..], &["--restart=never", "--despite-copies"]].concat(),
+        );
+    }
+    lab.lab("power-cycle", &[]);
+    lab.wait("the report of cluster-info", || {
+        let said = lab.kit("cp1", &["verify"]).stdout;
+        said.contains("works, but") && said.contains("kube-public/cluster-info")
+    });
+    turn(&lab, "cp1", "drop").ok();
+    assert_forgotten(&lab, &["cp1"], &former);
 }
