@@ -239,15 +239,15 @@ fn origin(
         .cert()
         .filter(|_| defect::foreign_node(credential, inventory).is_none());
     let vouched = match own {
-        Some(old) if !is_chosen_for_company(credential, policy) => {
-            vouched(old, credential, inventory, profile)
-        },
-        _ => Vouched::Nothing,
+        Some(old) => vouched(old, credential, inventory, profile),
+        None => Vouched::Nothing,
     };
     let own = own.filter(|_| vouched != Vouched::Nothing);
     // In a rotation, the former CA has signed it.
     let is_proved = credential.anchor.is_some() && credential.pairs() == Some(true);
-    let keeps_subject = vouched == Vouched::All || policy.rotation.is_some() && is_proved;
+    let is_chosen = is_chosen_for_company(credential, policy);
+    let keeps_subject =
+        !is_chosen && (vouched == Vouched::All || policy.rotation.is_some() && is_proved);
     match (own, over.filter(|t| rewrites(t))) {
         (Some(old), None) if credential.flaw.is_none() && keeps_subject => {
             Ok((Origin::Old(Box::new(old.clone())), Vec::new()))
@@ -260,6 +260,8 @@ fn origin(
                 base.names = groups(&old.subject.organizations());
             }
             let readable = old.sans.iter().filter(|san| !san.is_malformed());
+            let readable =
+                readable.filter(|san| !is_chosen || is_name_of_etcd(san, inventory, profile));
             let kept = readable.map(|san| wanted(san, "the old certificate"));
             Ok((Origin::New(overlay(base, &over)), kept.collect()))
         },
@@ -371,6 +373,26 @@ fn is_chosen_for_company(credential: &CredentialState, policy: &Policy) -> bool 
     let rotation = policy.rotation.as_ref();
     let successor = rotation.and_then(|all| all.authorities.get(&credential.signer)?.as_ref());
     credential.is_changeable && successor.is_some_and(|new| !new.chain[0].self_issued())
+}
+
+/// Whether the node or the flags of its components have a name that etcd may need.
+fn is_name_of_etcd(san: &San, inventory: &Inventory, profile: &Profile) -> bool {
+    const SOURCES: [&str; 10] = [
+        "localhost",
+        "127.0.0.1",
+        "::1",
+        "fact:addresses",
+        "fact:hostname",
+        "fact:node-name",
+        "host:flag:kube-apiserver:etcd-servers",
+        "host:flag:etcd:initial-advertise-peer-urls",
+        "flag:etcd:client-cert-allowed-hostname",
+        "flag:etcd:peer-cert-allowed-hostname",
+    ];
+    let mut known = SOURCES
+        .iter()
+        .flat_map(|text| source::all(text, profile, &inventory.facts));
+    known.any(|fact| San::parse(&fact.value).as_ref() == Some(san))
 }
 
 /// Refuses new names that only the configuration in a copied tree asks for, unless the CA is etcd's own. With the name of the API

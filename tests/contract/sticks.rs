@@ -910,9 +910,10 @@ fn a_companys_ca_repeats_nothing_that_etcds_account_could_sign() {
         cat root.crt >>new/etcd-ca.crt; chown -R 998 "$pki/etcd"; rk ca rotate trust --from new --yes
         own=$pki/etcd/healthcheck-client
         openssl req -x509 -key "$own.key" -CA "$pki/etcd/ca.crt" -CAkey "$pki/etcd/ca.key" -subj /CN=chosen -out "$own.crt" \
-            -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:chosen.example -addext extendedKeyUsage=clientAuth,codeSigning
+            -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:chosen.example,DNS:localhost -addext extendedKeyUsage=clientAuth,codeSigning
         rk ca rotate sign --from new --yes; rk ca rotate drop --from new --yes
-        openssl x509 -in "$own.crt" -noout -text >said; grep 'Issuer: CN = below' said; [ -z "$(grep 'chosen\|Code Signing' said)" ]
+        openssl x509 -in "$own.crt" -noout -text >said; grep 'Issuer: CN = below' said; grep DNS:localhost said
+        [ -z "$(grep 'chosen\|Code Signing' said)" ]
         openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=company -keyout own.key -out own.crt
         { openssl x509 -in new/etcd-ca.crt; cat own.crt; } >"$pki/etcd/ca.crt"
         rk ca rotate drop --from new --yes; openssl x509 -in new/etcd-ca.crt | cmp - "$pki/etcd/ca.crt""#;
@@ -943,5 +944,15 @@ fn drop_writes_the_file_although_an_account_has_hidden_the_former_ca() {
             $make >"$own.crt"; rk ca rotate drop --from new --yes | grep 'issued 0 certificates, replaced'; cmp new/etcd-ca.crt "$own.crt"
             rk ca rotate drop --from new --yes | grep 'nothing to do'; rk rollback --yes
         done"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn drop_keeps_a_later_renewal_of_the_new_ca() {
+    let script = r#"own=$pki/front-proxy-ca; rk ca rotate begin front-proxy-ca --validity 500d --out new --yes
+        for phase in trust sign; do rk ca rotate $phase --from new --yes; done
+        rk ca renew front-proxy-ca --yes; openssl x509 -in "$own.crt" -out renewed
+        [ "$(cat renewed)" != "$(cat new/front-proxy-ca.crt)" ]
+        rk ca rotate drop --from new --yes; cmp renewed "$own.crt""#;
     with_stick("ext4", script);
 }

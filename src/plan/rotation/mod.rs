@@ -23,6 +23,7 @@ use crate::node::inventory::{
 use crate::node::live_state::{CheckKind, Outcome};
 use crate::node::location::{Observed, Place};
 use crate::node::profile::Profile;
+use crate::pki::anchor;
 use crate::pki::cert::Cert;
 use crate::pki::digest::Digest;
 use crate::plan::replacement::Replacement;
@@ -374,7 +375,9 @@ impl OnNode<'_> {
             // Whoever can change the file can pass the former CA off as an issuer, or take it out while its server goes on trusting it.
             let is_dropped = |new: &Successor| {
                 self.authority.vanished.is_empty()
-                    && issuers.iter().all(|cert| new.chain.contains(cert))
+                    && issuers
+                        .iter()
+                        .all(|cert| new.chain.iter().any(|own| own.spki == cert.spki))
             };
             if successor.is_none_or(is_dropped) {
                 return Ok(self.distrust_others());
@@ -445,9 +448,16 @@ impl OnNode<'_> {
         let refuse = |text: &str, hint: &str| Err(refusal(self.authority, text, hint));
         let Generations { signing, other, .. } = &self.generations;
         let is_held = |cert: &&Cert| signing.iter().chain(other).any(|own| own.spki == cert.spki);
+        // The new CA may have been renewed since its directory was made.
+        let renewed = |cert: &'s Cert| {
+            let mut held = signing.iter().chain(other).copied();
+            let later =
+                held.find(|own| anchor::succeeds(own, cert) && own.not_after > cert.not_after);
+            later.unwrap_or(cert)
+        };
         match successor {
             Some(new) if is_held(&&new.chain[0]) => {
-                return Ok(new.chain.iter().filter(is_held).collect());
+                return Ok(new.chain.iter().filter(is_held).map(renewed).collect());
             },
             None if self.generations.position() == Position::Signing => return Ok(signing.clone()),
             // Without the CA's key on this node, only the leaves show which CA signs.
