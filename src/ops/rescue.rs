@@ -374,10 +374,10 @@ fn resume(target: &Target, name: &str, options: &RunOptions) -> Result<Done, Res
     let mut run = runs::open_run(target, name)?;
     refuse_access(&run, name)?;
     apply::find_lost_steps(&mut run, &target.disk).map_err(|error| unchanged(name, error))?;
-    let is_of_processes = target.disk.is_live()
+    let has_acted_without_files = target.disk.is_live()
         && run.plan.phases.commit.is_empty()
         && journal::has_acted(&run.plan, run.records());
-    if journal::staged(run.records()).is_none() && !is_of_processes {
+    if journal::staged(run.records()).is_none() && !has_acted_without_files {
         // It changed nothing yet. A backup or a CA may have been replaced since it was checked, and the plan of a copied tree may come from
         // anybody: it could name a private key of this host.
         return Err(RescueError::NoRun("resume"));

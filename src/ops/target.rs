@@ -106,7 +106,7 @@ pub enum TargetError {
         /// The names of the tenants.
         found: Vec<String>,
     },
-    /// Whoever may create a Secret could so choose which ones are rescued.
+    /// The Secrets have the labels of two layouts. Somebody may have added a decoy, so the operator must name the layout.
     #[error("{place} has Secrets of the layouts {} and {}", .names[0], .names[1])]
     Layouts { place: String, names: [String; 2] },
 }

@@ -180,21 +180,22 @@ fn is_replaced(id: &str, given: &Given, former: &[Issued], inventory: &Inventory
 
 /// Whether an answer will be useless after `ca rotate drop`. It is needed all the same until the other nodes trust the new CA.
 fn is_of_former_ca(id: &str, given: &Given, inventory: &Inventory) -> bool {
-    let judge = || {
-        let authority = inventory.authority(&inventory.credential(id)?.signer)?;
-        let cas = Generations::of(authority)?;
-        let new = match cas.position() {
-            Position::Settled => return None,
-            Position::Trusted => cas.other[0],
-            Position::Signing => cas.signing[0],
-        };
-        let (leaf, others) = given.chain.split_first()?;
-        let signed = |cert: &Cert, issuer: &Cert| crypto::verify(cert, issuer).is_ok();
-        chain::way(leaf, others, std::slice::from_ref(new), &signed)
-            .err()
-            .map(drop)
+    let authority = inventory
+        .credential(id)
+        .and_then(|one| inventory.authority(&one.signer));
+    let (Some(cas), Some((leaf, others))) = (
+        authority.and_then(Generations::of),
+        given.chain.split_first(),
+    ) else {
+        return false;
     };
-    judge().is_some()
+    let new = match cas.position() {
+        Position::Settled => return false,
+        Position::Trusted => cas.other[0],
+        Position::Signing => cas.signing[0],
+    };
+    let signed = |cert: &Cert, issuer: &Cert| crypto::verify(cert, issuer).is_ok();
+    chain::way(leaf, others, std::slice::from_ref(new), &signed).is_err()
 }
 
 /// Reads the folder's manifest. It is only used to recognise another node's folder and to list missing certificates.
@@ -256,7 +257,10 @@ fn given(
     };
     let in_place = inventory.credential(id).and_then(CredentialState::cert);
     let was_installed = |(_, later): &(&Pending, &Entry)| used.contains(&later.asks.spki_sha256);
-    if answered > 0 && in_place.and_then(asks).is_some_and(|used| used <= answered)
+    if answered > 0
+        && in_place
+            .and_then(asks)
+            .is_some_and(|index| index <= answered)
         || requests[..answered].iter().any(was_installed)
     {
         return refuse(
