@@ -1,6 +1,6 @@
 //! Reads signed certificates from a folder or a text, checks each against this node's request, and passes them to the planner.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::apply::journal::Issued;
@@ -10,12 +10,11 @@ use crate::node::inventory::{CredentialState, Inventory};
 use crate::observe::Depth;
 use crate::ops::csr;
 use crate::ops::csr::files::Files;
-use crate::ops::csr::{CsrError, PEM_LIMIT, Pending};
+use crate::ops::csr::{CsrError, History, PEM_LIMIT, Pending};
 use crate::ops::target::Target;
 use crate::pki::cert::Cert;
 use crate::pki::chain;
 use crate::pki::crypto::{self, Signer};
-use crate::pki::digest::Digest;
 use crate::pki::key::PrivateKey;
 use crate::pki::name::is_id;
 use crate::pki::utc::Utc;
@@ -66,12 +65,11 @@ pub fn answers(
         return Err(CsrError::NoAnswers(name.to_path_buf()));
     }
     let pending = csr::pending(target)?;
-    let used = csr::used_keys(target, None)?;
-    let former = csr::former_certificates(target)?;
+    let history = History::read(target)?;
     let (mut certs, mut refusals) = (BTreeMap::new(), Vec::new());
     for id in &ids {
-        match given(files, id, (&pending, &used), &inventory) {
-            Ok(Ok(given)) if is_replaced(id, &given, &former, &inventory) => {
+        match given(files, id, (&pending, &history), &inventory) {
+            Ok(Ok(given)) if is_replaced(id, &given, &history.certificates, &inventory) => {
                 let why = format!(
                     "{id}.crt, or its key, was installed before, and replaced or lost since"
                 );
@@ -91,7 +89,7 @@ pub fn answers(
         refusal(id, &format!("{id}.crt is not in the folder"), hint)
     }));
     // The folder could have lost requests on the way, so the node's own list counts, too.
-    let open = open_requests(target, &pending, &inventory, &certs)?;
+    let open = open_requests(&history, &pending, &inventory, &certs);
     let requests = asked.iter().flat_map(|manifest| &manifest.requests);
     let mut waiting: Vec<String> = Vec::new();
     let requests = requests.filter(|entry| !ids.contains(&entry.id.as_str()));
@@ -126,11 +124,11 @@ pub fn answers(
 /// The requests that no run has installed since: the newest ones, those that were made together with one of the answers, and the last
 /// one for each certificate that is still in place. An installed key says nothing, because a request can reuse it.
 fn open_requests<'a>(
-    target: &Target,
+    history: &History,
     pending: &'a [Pending],
     inventory: &Inventory,
     answers: &BTreeMap<String, Given>,
-) -> Result<Vec<&'a Entry>, CsrError> {
+) -> Vec<&'a Entry> {
     let is_answered = |entry: &Entry| {
         let leaf = answers.get(&entry.id).and_then(|given| given.chain.first());
         leaf.is_some_and(|leaf| entry.has_key_of(leaf))
@@ -148,13 +146,10 @@ fn open_requests<'a>(
                 && in_place.is_none_or(|cert| cert.not_before < manifest.at.backdated())
         };
         let all = manifest.requests.iter();
-        let mut all = all.filter(|entry| is_meant || is_last(entry)).peekable();
-        if all.peek().is_some() {
-            let used = csr::used_keys(target, Some(manifest.at))?;
-            open.extend(all.filter(|entry| !used.contains(&entry.asks.spki_sha256)));
-        }
+        let all = all.filter(|entry| is_meant || is_last(entry));
+        open.extend(all.filter(|entry| history.installed_at(entry) < Some(manifest.at)));
     }
-    Ok(open)
+    open
 }
 
 fn has_installed_key(id: &str, leaf: &Cert, inventory: &Inventory) -> bool {
@@ -225,7 +220,7 @@ fn asked(
 fn given(
     files: &Files,
     id: &str,
-    (pending, used): (&[Pending], &BTreeSet<Digest>),
+    (pending, history): (&[Pending], &History),
     inventory: &Inventory,
 ) -> Result<Result<Given, Vec<Finding>>, CsrError> {
     let file = format!("{id}.crt");
@@ -256,7 +251,7 @@ fn given(
         return refuse("matches no request of this node", hint);
     };
     let in_place = inventory.credential(id).and_then(CredentialState::cert);
-    let was_installed = |(_, later): &(&Pending, &Entry)| used.contains(&later.asks.spki_sha256);
+    let was_installed = |(_, later): &(&Pending, &Entry)| history.installed_at(later).is_some();
     if answered > 0
         && in_place
             .and_then(asks)

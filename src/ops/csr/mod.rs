@@ -9,7 +9,7 @@ pub mod install;
 pub mod sign;
 pub mod signed;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use crate::apply::journal::{self, Issued, RunEnd};
@@ -154,22 +154,22 @@ pub fn waiting_requests(target: &Target, inventory: &Inventory) -> Result<Vec<Ma
 /// Keeps the keys of runs that can be rolled back: then the signed certificates can be installed again.
 pub fn forget_installed(target: &Target) -> Result<(), CsrError> {
     let inventory = target.observe(false, Depth::Files)?;
-    let kept = keys_of_undoable_runs(target)?;
+    let history = History::read(target)?;
     for name in target.state.names(&requests_dir(target))? {
         let all = target.state.run_dir(&requests_dir(target), false)?;
         if !all.exists(&format!("{name}/{KEPT}"))? {
             all.remove_tree(&name)?;
         }
     }
-    let used = used_keys(target, None)?;
     let mut installed = BTreeSet::new();
     for pending in pending(target)? {
         for entry in &pending.manifest.requests {
             let key = entry.key_file();
-            if is_installed(entry, &inventory) || used.contains(&entry.asks.spki_sha256) {
+            if is_installed(entry, &inventory) || history.installed_at(entry).is_some() {
                 installed.insert(entry.id.clone());
             }
-            if installed.contains(&entry.id) && !kept.contains(&pending.path.join(&key)) {
+            let is_kept = history.undoable_keys.contains(&pending.path.join(&key));
+            if installed.contains(&entry.id) && !is_kept {
                 pending.dir.remove_tree(&key)?;
             }
         }
@@ -190,48 +190,50 @@ fn is_installed(entry: &Entry, inventory: &Inventory) -> bool {
     certs.any(|cert| entry.has_key_of(cert))
 }
 
-/// The certificates that runs have issued or installed. An answer that was rolled back is not among them: it may be installed again.
-fn former_certificates(target: &Target) -> Result<Vec<Issued>, CsrError> {
-    let mut former = Vec::new();
-    for name in runs::run_names(target)? {
-        let Ok(run) = runs::open_run(target, &name) else {
-            continue;
-        };
-        let mut stages = run.plan.phases.stage.iter();
-        if journal::end(run.records()) == Some(RunEnd::Done)
-            || stages.all(|stage| stage.recipe.given.is_empty())
-        {
-            former.extend(journal::issued(run.records()).cloned());
-        }
-    }
-    Ok(former)
+/// What the runs of this node have done with certificates and requested keys.
+#[derive(Default)]
+struct History {
+    /// The certificates that runs have issued or installed. An answer that was rolled back is not among them: it may be installed again.
+    certificates: Vec<Issued>,
+    /// The digests of the public keys of installed answers, each with the time of the last run that installed it and was not rolled back.
+    used_keys: BTreeMap<Digest, Utc>,
+    /// The requested keys that runs with undo data have installed.
+    undoable_keys: BTreeSet<PathBuf>,
 }
 
-/// The digests of the public keys of the answers that a run has installed, unless it was rolled back.
-fn used_keys(target: &Target, since: Option<Utc>) -> Result<BTreeSet<Digest>, CsrError> {
-    let names = runs::run_names(target)?.into_iter();
-    let all = names.filter_map(|name| runs::open_run(target, &name).ok());
-    let done = all.filter(|run| journal::end(run.records()) == Some(RunEnd::Done));
-    let done = done.filter(|run| Some(run.plan.at) >= since);
-    let stages = done.flat_map(|run| run.plan.phases.stage);
-    let answers = stages.filter_map(|stage| stage.recipe.given.into_iter().next());
-    Ok(answers.map(|leaf| Digest::of(&leaf.spki)).collect())
-}
-
-/// The requested keys that runs with undo data have installed.
-fn keys_of_undoable_runs(target: &Target) -> Result<BTreeSet<PathBuf>, CsrError> {
-    let mut keys = BTreeSet::new();
-    for name in runs::run_names(target)? {
-        let Ok(run) = runs::open_run(target, &name) else {
-            continue;
-        };
-        if run.dir.exists("undo")? {
-            let stages = run.plan.phases.stage.into_iter();
-            keys.extend(stages.filter_map(|stage| match stage.recipe.key {
-                KeyPlan::File(path) => Some(path),
-                KeyPlan::New { .. } | KeyPlan::Reuse => None,
-            }));
+impl History {
+    /// Skips unreadable runs, which `runs list` reports.
+    fn read(target: &Target) -> Result<Self, CsrError> {
+        let mut history = Self::default();
+        for name in runs::run_names(target)? {
+            let Ok(run) = runs::open_run(target, &name) else {
+                continue;
+            };
+            let recipes = || run.plan.phases.stage.iter().map(|stage| &stage.recipe);
+            let answers = || recipes().filter_map(|recipe| recipe.given.first());
+            let is_done = journal::end(run.records()) == Some(RunEnd::Done);
+            if is_done || answers().next().is_none() {
+                let issued = journal::issued(run.records());
+                history.certificates.extend(issued.cloned());
+            }
+            for leaf in answers().filter(|_| is_done) {
+                let last = history.used_keys.entry(Digest::of(&leaf.spki));
+                let last = last.or_insert(run.plan.at);
+                *last = run.plan.at.max(*last);
+            }
+            if run.dir.exists("undo")? {
+                let keys = recipes().filter_map(|recipe| match &recipe.key {
+                    KeyPlan::File(path) => Some(path.clone()),
+                    KeyPlan::New { .. } | KeyPlan::Reuse => None,
+                });
+                history.undoable_keys.extend(keys);
+            }
         }
+        Ok(history)
     }
-    Ok(keys)
+
+    /// When a run last installed an answer with the key of this request.
+    fn installed_at(&self, entry: &Entry) -> Option<Utc> {
+        self.used_keys.get(&entry.asks.spki_sha256).copied()
+    }
 }
