@@ -513,6 +513,11 @@ fn kubeconfig_list_does_not_search_large_files() {
     let said = node.json(&["kubeconfig", "list"]).to_string();
     assert!(said.contains(JANE), "{said}");
     assert!(!said.contains("/home/jane/.kube/large"), "{said}");
+    // The file may also grow after the search.
+    give_to_jane(&node, "/home/jane");
+    let named = node.path("/home/jane/.kube/large");
+    let said = node.json(&["kubeconfig", "list", named.to_str().unwrap()]);
+    assert!(said.to_string().contains("larger than 1 MiB"), "{said}");
 }
 
 /// Such as this one, which can be opened but not read.

@@ -160,5 +160,8 @@ fn describe(kind: FileType) -> &'static str {
 }
 
 fn too_large(limit: u64) -> String {
-    format!("is larger than {} MiB", limit >> 20)
+    match limit >> 20 {
+        0 => format!("is larger than {} KiB", limit >> 10),
+        mebibytes => format!("is larger than {mebibytes} MiB"),
+    }
 }

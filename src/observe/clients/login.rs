@@ -24,6 +24,9 @@ use crate::pki::token::Token;
 /// The largest file that the kubeconfig of a user may name, in bytes.
 const MOST_NAMED: u64 = 256 << 10;
 
+/// The largest kubeconfig of a user, in bytes. Parsed YAML takes many times its size.
+const LARGEST_OF_USER: u64 = 1 << 20;
+
 /// Resolves server names; a rescue works without DNS.
 const HOSTS: &str = "/etc/hosts";
 
@@ -257,9 +260,11 @@ impl Access<'_> {
 }
 
 fn read_by(rights: Rights, disk: &Disk, path: &Path) -> Result<Zeroizing<Vec<u8>>, ClientError> {
-    rights
-        .act(|| read(disk, path))
-        .map_err(ClientError::Store)?
+    let read = rights.act(|| match rights {
+        Rights::Own => read(disk, path),
+        Rights::User { .. } => read_within(disk, path, LARGEST_OF_USER),
+    });
+    read.map_err(ClientError::Store)?
 }
 
 fn unusable(part: &'static str, why: impl Into<CredentialError>) -> ClientError {

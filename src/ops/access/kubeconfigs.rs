@@ -178,6 +178,12 @@ impl Search<'_> {
 
 fn row(access: &Access, disk: &Disk, path: &Path, renew_before: RenewBefore, end: Instant) -> Row {
     let mut row = Row::new(path.display().to_string());
+    // A user can enlarge his kubeconfigs after the search, and the files that they name.
+    let is_of_user = || disk.rights_at(path, trusted(access.inventory)).ok() != Some(Rights::Own);
+    if Instant::now() > end + PATIENCE && is_of_user() {
+        row.unreadable("was not read, because the files of users took too long".to_owned());
+        return row;
+    }
     let login = match login(access, disk, path) {
         Ok(login) => login,
         Err(error) => {
