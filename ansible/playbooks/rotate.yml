@@ -181,7 +181,7 @@
   tasks:
     - name: Do the phase
       rescue_kit.node.rescue_kit:
-        command: "{{ rescue_kit_rotate }} rotate {{ rescue_kit_phase }}{{ '' if rescue_kit_phase == 'drop' else ' --from .' }}"
+        command: "{{ rescue_kit_rotate }} rotate {{ rescue_kit_phase }}{{ ' --from .' if rescue_kit_public | length > 0 else '' }}"
         flags: "{{ rescue_kit_all_flags }}"
         files: "{{ rescue_kit_public }}"
       when: rescue_kit_is_worker and rescue_kit_phase in ['trust', 'drop']

@@ -535,6 +535,9 @@ pub struct RotateArgs {
     /// Validity of reissued certificates [default: 365d]
     #[arg(long, value_name = "DURATION", env = "RESCUE_KIT_VALIDITY")]
     pub validity: Option<String>,
+    /// For `ca rotate sign`: add an IP address or DNS name to every server certificate, or to one
+    #[arg(long, value_name = "[ID=]IP|DNS", value_delimiter = ',')]
+    pub san: Vec<String>,
     /// Sign with the new CA although a copy of the trust bundle in the API lacks it, or cannot be read
     #[arg(long, env = "RESCUE_KIT_DESPITE_COPIES", value_parser = FalseyValueParser::new())]
     pub despite_copies: bool,

@@ -288,8 +288,13 @@ fn run_phase(
         let text = "--key-is-lost is only for `ca rotate trust`".to_owned();
         return Err(Failure::usage(text, "leave it out"));
     }
+    if !args.san.is_empty() && (phase != Phase::Sign || authorities.is_empty()) {
+        let text = "--san is only for `ca rotate sign`".to_owned();
+        return Err(Failure::usage(text, "leave it out"));
+    }
     let policy = Policy {
         validity: args.validity.as_deref().map(config::validity).transpose()?,
+        sans: config::sans(&args.san, &target.profile)?,
         rotation: Some(Rotation {
             phase,
             authorities,

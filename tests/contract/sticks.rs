@@ -943,7 +943,21 @@ fn drop_writes_the_file_although_an_account_has_hidden_the_former_ca() {
         for make in removed renamed issuer; do
             $make >"$own.crt"; rk ca rotate drop --from new --yes | grep 'issued 0 certificates, replaced'; cmp new/etcd-ca.crt "$own.crt"
             rk ca rotate drop --from new --yes | grep 'nothing to do'; rk rollback --yes
-        done"#;
+        done
+        rk ca rotate drop --from new --yes
+        renamed >"$own.crt"; rk ca rotate drop --from new --yes; cmp new/etcd-ca.crt "$own.crt""#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn sign_keeps_a_name_that_the_operator_gives() {
+    let script = r#"mkdir new; openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=company -days 9000 -keyout root.key -out root.crt
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=below -days 3000 -CA root.crt -CAkey root.key -keyout new/etcd-ca.key -out new/etcd-ca.crt
+        cat root.crt >>new/etcd-ca.crt; rk run --san etcd-server=kept.example,etcd-server=lost.example --yes; chown -R 998 "$pki/etcd"
+        rk ca rotate trust --from new --san kept.example --yes 2>&1 | grep 'only for `ca rotate sign`'
+        rk ca rotate trust --from new --yes; rk ca rotate sign --from new --san etcd-server=kept.example --yes
+        openssl x509 -in "$pki/etcd/server.crt" -noout -text >said; grep 'Issuer: CN = below' said; grep DNS:kept.example said
+        [ -z "$(grep lost.example said)" ]"#;
     with_stick("ext4", script);
 }
 

@@ -214,17 +214,13 @@ pub fn selection(args: &Selection, profile: &Profile) -> Result<Policy, Failure>
         })?;
         templates.insert(id.to_owned(), template);
     }
-    let mut sans = Vec::new();
-    for text in &args.san {
-        sans.push(san(text, &ids)?);
-    }
     Ok(Policy {
         renew_before: renew_before(args.renew_before.as_deref(), profile)?,
         all: args.all,
         validity: args.validity.as_deref().map(validity).transpose()?,
         reuse_keys: args.key == crate::cli::args::KeyChoice::Reuse,
         key_algorithm: args.key_algorithm.as_deref().map(algorithm).transpose()?,
-        sans,
+        sans: sans(&args.san, profile)?,
         only: args.only.clone(),
         skip: args.skip.clone(),
         templates,
@@ -544,10 +540,10 @@ fn san(text: &str, ids: &[&str]) -> Result<(Option<String>, San), Failure> {
     }
 }
 
-/// Checks a value of `--san`.
-pub fn check_san(text: &str, profile: &Profile) -> Result<(), Failure> {
+/// Parses the values of `--san`.
+pub fn sans(texts: &[String], profile: &Profile) -> Result<Vec<(Option<String>, San)>, Failure> {
     let ids: Vec<&str> = profile.credential.keys().map(String::as_str).collect();
-    san(text, &ids).map(|_| ())
+    texts.iter().map(|text| san(text, &ids)).collect()
 }
 
 pub fn algorithm(text: &str) -> Result<KeyAlgorithm, Failure> {

@@ -171,10 +171,9 @@ impl Visit<'_> {
         let profile = &self.target.profile;
         let question = "names to add ([ID=]IP or DNS, comma-separated)";
         let asked = self.context.interview().text(question, "", &|text| {
-            let mut wanted = split(text);
-            wanted.try_for_each(|name| {
-                config::check_san(name, profile).map_err(|failure| failure.text)
-            })
+            let wanted: Vec<String> = split(text).map(str::to_owned).collect();
+            let parsed = config::sans(&wanted, profile);
+            parsed.map(|_| ()).map_err(|failure| failure.text)
         });
         Ok(Step::of(asked.map_err(silence)?, |text| {
             answers.names = split(&text).map(str::to_owned).collect();

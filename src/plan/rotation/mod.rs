@@ -372,9 +372,11 @@ impl OnNode<'_> {
                     hint,
                 );
             }
-            // Whoever can change the file can pass the former CA off as an issuer, or take it out while its server goes on trusting it.
+            // Whoever can change the file can pass the former CA off as an issuer, hide it under another label, or take it out while its
+            // server goes on trusting it.
             let is_dropped = |new: &Successor| {
                 self.authority.vanished.is_empty()
+                    && self.has_text(&self.authority.cert_path, &pem(&self.held()))
                     && issuers
                         .iter()
                         .all(|cert| new.chain.iter().any(|own| own.spki == cert.spki))
@@ -550,6 +552,11 @@ impl OnNode<'_> {
         })
     }
 
+    fn has_text(&self, path: &Path, text: &str) -> bool {
+        let seen = self.inventory.version(path).map(|version| version.sha256);
+        seen == Some(Digest::of(text.as_bytes()))
+    }
+
     /// The change, without files that already have the right content.
     fn done(
         &self,
@@ -557,10 +564,7 @@ impl OnNode<'_> {
         chain: Vec<Cert>,
     ) -> RotationChange {
         replacements.retain(|(_, new)| match (&new.at, &new.parts[..]) {
-            (Place::File(path), [(Slot::Whole, Source::Text(text))]) => {
-                let seen = self.inventory.version(path).map(|version| version.sha256);
-                seen != Some(Digest::of(text.as_bytes()))
-            },
+            (Place::File(path), [(Slot::Whole, Source::Text(text))]) => !self.has_text(path, text),
             _ => true,
         });
         RotationChange {
