@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
-use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
@@ -44,31 +44,38 @@ pub(super) fn read_bounded(
     }
 }
 
-/// Opens a file for reading; fails on a link. Does not block on a FIFO, and leaves the access time alone where permitted.
+/// Opens a regular file or a directory for reading; fails on a link or a device. Leaves the access time alone where permitted. For a FIFO or
+/// a socket, returns a handle that tells its type and cannot be read.
+///
+/// Opening a device can do something, such as start a watchdog. The owner of a FIFO can keep its lock in the kernel, for which `open` waits
+/// despite `O_NONBLOCK` and SIGKILL. He can exchange the name at any time, so the file is opened through the handle that showed its type.
 pub(super) fn open_noatime(
     directory: BorrowedFd<'_>,
     name: &OsStr,
     more: OFlags,
 ) -> Result<OwnedFd, Errno> {
-    // Opening a device can do something, such as start a watchdog.
-    let stat = retry(|| rustix::fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW))?;
-    if matches!(
-        file_type(&stat),
-        FileType::BlockDevice | FileType::CharacterDevice
-    ) {
-        return Err(Errno::NXIO);
+    let look = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC | more;
+    let handle = retry(|| rustix::fs::openat(directory, name, look, Mode::empty()))?;
+    match file_type(&rustix::fs::fstat(&handle)?) {
+        FileType::RegularFile | FileType::Directory => refuse_processes(handle.as_fd())?,
+        FileType::Symlink => return Err(Errno::LOOP),
+        FileType::BlockDevice | FileType::CharacterDevice => return Err(Errno::NXIO),
+        _ => return Ok(handle),
     }
-    let flags =
-        OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC | OFlags::NOCTTY;
-    let open =
-        |extra| retry(|| rustix::fs::openat(directory, name, flags | more | extra, Mode::empty()));
-    let file = match open(OFlags::NOATIME) {
-        // Only the owner and root may use `O_NOATIME`.
-        Err(Errno::PERM) => open(OFlags::empty()),
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC | OFlags::NOCTTY | more;
+    let again = format!("/proc/self/fd/{}", handle.as_raw_fd());
+    let open = |flags| match rustix::fs::open(&again, flags, Mode::empty()) {
+        // A rescue system may lack /proc.
+        Err(Errno::NOENT) => {
+            rustix::fs::openat(directory, name, flags | OFlags::NOFOLLOW, Mode::empty())
+        },
         other => other,
-    }?;
-    refuse_processes(file.as_fd())?;
-    Ok(file)
+    };
+    match retry(|| open(flags | OFlags::NOATIME)) {
+        // Only the owner and root may use `O_NOATIME`.
+        Err(Errno::PERM) => retry(|| open(flags)),
+        other => other,
+    }
 }
 
 pub(super) fn meta(
@@ -111,7 +118,6 @@ pub(super) fn label_of_link(directory: BorrowedFd<'_>, name: &OsStr) -> Option<S
 
 /// A path on this host to `name` in an open directory, for system calls that take no directory.
 pub(super) fn by_proc(directory: BorrowedFd<'_>, name: &OsStr) -> PathBuf {
-    use std::os::fd::AsRawFd;
     Path::new("/proc/self/fd")
         .join(directory.as_raw_fd().to_string())
         .join(name)

@@ -136,8 +136,8 @@ impl RunDir {
 
     pub(super) fn sync_file(&self, name: &str) -> Result<(), StoreError> {
         let entry = self.entry(name, Missing::Error)?;
-        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        retry(|| rustix::fs::openat(entry.directory(), entry.name, flags, Mode::empty()))
+        let directory = entry.directory().as_fd();
+        open_noatime(directory, OsStr::new(entry.name), OFlags::empty())
             .and_then(|file| retry(|| rustix::fs::fsync(&file)))
             .map_err(failed!(Sync, entry.path))
     }
