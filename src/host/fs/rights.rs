@@ -107,9 +107,9 @@ impl Rights {
 
     /// The user, besides root and `trusted`, who can write to a file, or make files in a directory.
     pub(super) fn writer(file: BorrowedFd<'_>, stat: &Stat, trusted: u32) -> Self {
-        // Many users have a group of their own, which may write to all their files.
-        let is_of_service = stat.st_gid < FIRST_USER && stat.st_gid != stat.st_uid;
-        let is_of_group = stat.st_mode & 0o020 != 0 && (stat.st_uid == 0 || is_of_service);
+        let is_of_group = stat.st_mode & 0o020 != 0;
+        // Many users have a group of their own, with their number, which may write to all their files.
+        let has_members = ![0, stat.st_uid].contains(&stat.st_gid);
         let mounter = mounter(file, stat).filter(|uid| *uid != trusted);
         let (uid, gid) = if let Some(uid) = mounter {
             (uid, NOBODY)
@@ -119,7 +119,7 @@ impl Rights {
             return Self::Own;
         } else if stat.st_mode & 0o002 != 0 {
             return Self::ANYBODY;
-        } else if is_of_group && stat.st_gid != 0 {
+        } else if is_of_group && has_members {
             (NOBODY, stat.st_gid)
         } else if is_of_group {
             // These bits of the mode also stand for all that an ACL allows.
@@ -453,6 +453,10 @@ mod tests {
         }
         let trusted = disk.rights_at(Path::new("/etc/hers"), 1000).unwrap();
         assert_eq!(trusted, Rights::Own);
+        for (gid, want) in [(1001, team), (1000, Rights::Own)] {
+            chown(at("team"), Some(1000), Some(gid)).unwrap();
+            assert_eq!(disk.rights_at(Path::new("/team/x"), 1000).unwrap(), want);
+        }
     }
 
     #[test]
