@@ -91,10 +91,19 @@ fetch_audits() {
 		done
 }
 
+# In a directory such as /var/tmp, another user could exchange the program before root runs it.
+install='others=$(find "${0%/*}/." -maxdepth 0 -perm -0002) above=$0
+while [ "${above%/*}" ] && [ "${above%/*}" != "$above" ]; do
+	above=${above%/*}
+	others=$others$(find "$above" -maxdepth 0 ! -user 0 ! -user "$(id -u)")
+done
+[ -z "$others" ] || { echo "another user could exchange $0; name a directory of root: RESCUE_KIT_PATH" >&2; exit 5; }
+umask 022 && cat >"$0.new" && chmod 755 "$0.new" && mv "$0.new" "$0"'
+
 dead='' alive=''
 for host; do
 	echo "== $host: inspect" >&2
-	shown "$host" sh -c 'umask 022 && cat >"$0.new" && chmod 755 "$0.new" && mv "$0.new" "$0"' "$program" <"$kit/rescue-kit"
+	shown "$host" sh -c "$install" "$program" <"$kit/rescue-kit"
 	(ulimit -f "$most_blocks" && on "$host" "$program" inspect --output json >"$work/seen") || [ $? -eq 3 ]
 	if grep -q '"identity":"absent"' "$work/seen"; then dead="$dead $host"; else alive="$alive $host"; fi
 done

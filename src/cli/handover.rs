@@ -23,9 +23,13 @@ pub(super) fn handover(context: &Context, arguments: &Handover) -> Result<Exit, 
     };
     let target = context.target()?;
     if arguments.out.is_some() && target.disk.is_live() {
-        // The units start it as root.
-        target.disk.refuse_others(Path::new(&settings.binary))?;
-        config::refuse_foreign_place(Path::new(&settings.binary))?;
+        // The units start it as root, also after a cleaning of `/tmp`, when any user can make its name there.
+        let binary = Path::new(&settings.binary);
+        target.disk.refuse_others(binary)?;
+        for directory in binary.ancestors().skip(1) {
+            target.disk.refuse_others_in(directory)?;
+        }
+        config::refuse_foreign_place(binary)?;
     }
     let (inventory, cluster) = look(&target)?;
     let parts = parts(&arguments.only, &cluster)?;

@@ -97,6 +97,17 @@ class AnswersOfNodes(unittest.TestCase):
         left = {"stdout": b'{"nodes": {}}' + b" " * 5_000_000, "stderr": b""}
         self.assertFalse(rescue_kit.ended("csr sign -", 5, left)["failed"])
 
+    def test_the_program_is_not_taken_from_a_directory_for_all(self):
+        with tempfile.TemporaryDirectory() as directory:
+            action = mock.Mock(options={"binary": __file__, "path": f"{directory}/rescue-kit"})
+            lines = rescue_kit.ActionModule.compare(action)
+            for mode, status in [(0o755, rescue_kit.OTHER_PROGRAM), (0o1777, rescue_kit.OPEN_DIRECTORY)]:
+                pathlib.Path(directory).chmod(mode)
+                self.assertEqual(subprocess.run(["sh", "-c", lines], input=b"", check=False).returncode, status)
+
+    def test_messages_are_not_padded(self):
+        self.assertEqual(rescue_kit.printable("ok" + " " * 200 + "\u2800cp1"), "ok \N{REPLACEMENT CHARACTER}cp1")
+
     def test_messages_have_no_escape_sequences(self):
         self.assertEqual(rescue_kit.last_line("first\nno \x1b[2J memory\n"), "no \N{REPLACEMENT CHARACTER}[2J memory")
 

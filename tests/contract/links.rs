@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 use std::path::Path;
 
-use crate::harness::{Node, run};
+use crate::harness::{BINARY, Node, other, run};
 
 /// Commands that write new files into the directory `DIR`.
 const COMMANDS: [&str; 9] = [
@@ -204,4 +204,16 @@ fn units_requests_and_kubeconfigs_of_management_clusters_are_not_shared_with_use
         typed(line).exits(5).says("can be changed by user");
     }
     typed("handover --out DIR/new").exits(0);
+}
+
+/// After the next cleaning of such a directory, any user can put a program there.
+#[test]
+fn units_start_no_program_below_a_directory_for_all() {
+    let node = Node::real("p256", "fresh");
+    let script = r#"mount -t tmpfs -o mode=1777 none /mnt; mkdir /mnt/ours; touch /mnt/ours/program
+        exec "$0" --profile kubeadm handover --out new --binary /mnt/ours/program"#;
+    let words = ["--mount", "sh", "-euc", script, BINARY];
+    other("unshare", &words, &node.root)
+        .exits(5)
+        .says("can be changed by");
 }

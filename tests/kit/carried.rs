@@ -54,6 +54,11 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
     };
     let words = [&format!("{kit}/scripts/nodes.sh"), "J", "CHG-1", "x/;e #"];
     other("sh", &words, bench.0.path()).exits(2);
+    let allow = |mode| fs::set_permissions(bench.0.path(), fs::Permissions::from_mode(mode));
+    allow(0o1777).unwrap();
+    let said = String::from_utf8(script().stderr).unwrap();
+    assert!(said.contains("another user could exchange"), "{said}");
+    allow(0o755).unwrap();
     let rescue = || {
         let ran = script();
         assert!(

@@ -62,6 +62,12 @@ ON_NODE = pathlib.Path(__file__).with_name("on_node.sh")
 # The shell ends with this status if the node has another program. rescue-kit does not have this exit code.
 OTHER_PROGRAM = 90
 COMPARE = "echo {digest}'  '{path} | sha256sum -c >/dev/null 2>&1 || {{ cat >/dev/null; exit {status}; }}; "
+# And with this one if another user could exchange the program before root runs it.
+OPEN_DIRECTORY = 91
+CHECK_DIRECTORY = """\
+(umask 022; mkdir -p {parent}) 2>/dev/null
+[ -z "$(find {parent}/. -maxdepth 0 -perm -0002; find {above} -maxdepth 0 ! -user 0 ! -user "$(id -u)")" ] || {{ cat >/dev/null; exit {status}; }}
+"""
 UNPACK = "umask 077; dir=$(mktemp -d /run/rescue-kit.XXXXXX) && cd $dir && tar -xf - && exec sh ./on_node.sh "
 INSTALL = "umask 022; mkdir -p {parent} && cat >{path}.$$ && chmod 755 {path}.$$ && mv {path}.$$ {path}"
 # The files that came in are deleted here: they may be keys, and the login session may have ended.
@@ -104,12 +110,13 @@ class ActionModule(ActionBase):
         return {**result, **ended}
 
     def compare(self):
-        """A line of shell that ends if the node does not have the program `binary`."""
+        """Lines of shell that end if the node does not have the program `binary`, or if others can change its directory."""
         if not self.options["binary"]:
             return ""
-        file = pathlib.Path(self.options["binary"])
+        file, path = pathlib.Path(self.options["binary"]), pathlib.PurePosixPath(self.options["path"])
+        check = CHECK_DIRECTORY.format(parent=shlex.quote(str(path.parent)), above=shlex.join(map(str, path.parents)), status=OPEN_DIRECTORY)
         try:
-            return COMPARE.format(digest=digest_of(file), path=shlex.quote(self.options["path"]), status=OTHER_PROGRAM)
+            return check + COMPARE.format(digest=digest_of(file), path=shlex.quote(str(path)), status=OTHER_PROGRAM)
         except OSError as error:
             raise AnsibleActionFail(f"cannot read {file}, the program for the nodes: {error.strerror}; name it with `binary`") from error
 
@@ -146,6 +153,8 @@ class ActionModule(ActionBase):
         })
         unpack = UNPACK + shlex.join(["service" if is_change else "session", *self.wanted_audits(flags)])
         ran = self.shell(compare + unpack, archive)
+        if compare and ran["rc"] == OPEN_DIRECTORY:
+            raise AnsibleActionFail(f"another user could exchange {self.options['path']}; name a directory of root's with `path`, such as /opt/bin")
         if compare and ran["rc"] == OTHER_PROGRAM:
             self.install()
             ran = self.shell(unpack, archive)
@@ -276,8 +285,9 @@ def last_line(text):
 
 
 def printable(text):
-    """Ansible prints messages as they are, and this one is from a node."""
-    return "".join(char if char.isprintable() else "\N{REPLACEMENT CHARACTER}" for char in text[:MOST_SHOWN])
+    """Ansible prints messages as they are, and this one is from a node. With blanks, or with letters that look like them, it could reach the
+    next line, and seem to be a message of another node there."""
+    return re.sub(" +", " ", re.sub("[^ -~]", "\N{REPLACEMENT CHARACTER}", text[:MOST_SHOWN]))
 
 
 def ended(command, status, left):
