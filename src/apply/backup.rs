@@ -179,23 +179,23 @@ impl Backup {
             )));
         }
         let backup = Self { manifest, files };
+        let mut named = BTreeSet::new();
         for (place, version) in &backup.manifest.entries {
-            if version.link.is_none()
-                && backup.bytes(place).map(|bytes| Digest::of(bytes)) != Some(version.sha256)
-            {
+            if version.link.is_some() {
+                continue;
+            }
+            // Thousands of paths could have one large file hashed again and again.
+            if !named.insert(entry_name(place)) {
+                return Err(foreign("its manifest names a file twice"));
+            }
+            if backup.bytes(place).map(|bytes| Digest::of(bytes)) != Some(version.sha256) {
                 return Err(BackupError::Foreign(format!(
                     "the content of {} does not match the manifest",
                     word(&place.to_string())
                 )));
             }
         }
-        let named = backup
-            .manifest
-            .entries
-            .values()
-            .filter(|v| v.link.is_none())
-            .count();
-        if named != backup.files.len() {
+        if named.len() != backup.files.len() {
             return Err(foreign("it contains files that are not in the manifest"));
         }
         Ok(backup)

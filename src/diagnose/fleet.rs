@@ -333,13 +333,13 @@ fn token_keys(seen: &[(&str, &Seen)]) -> Vec<Found> {
     let found = |(id, pairs): (&str, Vec<(&str, &KeyPairState)>)| {
         let signing = pairs.iter().filter_map(|(_, pair)| pair.private.present());
         let signing: BTreeSet<Digest> = signing.map(|key| key.public).collect();
-        let accepts = |pair: &KeyPairState, key: &Digest| {
-            let mut others = pair.public_keys.iter();
-            pair.public.present().is_none_or(|own| own == key)
-                || others.any(|other| other.digest == *key)
+        let accepts_all = |(_, pair): &(&str, &KeyPairState)| {
+            pair.public.present().is_none_or(|own| {
+                let accepted = pair.trusted_keys().into_iter().chain([*own]);
+                signing.is_subset(&accepted.collect())
+            })
         };
-        let all_accept = |key| pairs.iter().all(|(_, pair)| accepts(pair, key));
-        if signing.iter().all(all_accept) {
+        if pairs.iter().all(accepts_all) {
             return None;
         }
         let keys = pairs

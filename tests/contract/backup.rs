@@ -213,6 +213,14 @@ fn an_archive_that_differs_from_its_manifest_is_refused() {
             "sed -i 's/\"format\"/\"fromat\"/' manifest.json",
             "unknown field `fromat`",
         ),
+        (
+            r#"mkdir -p files/_..; echo >files/_../x; python3 -c 'if 1:
+                import hashlib, json; m = json.load(open("manifest.json")); all = m["entries"]
+                name, one = next(item for item in all.items() if item[0].endswith("/admin.conf"))
+                for up in "..", "_..": all[name.split("/")[0] + f"/{up}/x"] = one | {"sha256": hashlib.sha256(b"\n").hexdigest()}
+                json.dump(m, open("manifest.json", "w"))'"#,
+            "its manifest names a file twice",
+        ),
         ("echo > manifest.json", "the archive is not intact"),
     ];
     for (edit, why) in table {
