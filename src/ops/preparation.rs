@@ -9,7 +9,7 @@ use crate::apply::journal::{self, Begin, Body};
 use crate::apply::run_dir::{self, Run};
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::node::inventory::Inventory;
-use crate::node::live_state::{Check, Live};
+use crate::node::live_state::{Check, CheckKind, Live};
 use crate::node::location::{FileTime, Observed, Place};
 use crate::node::profile::Profile;
 use crate::ops::copies::{self, Kept};
@@ -220,11 +220,13 @@ pub(super) fn begin(
     })
 }
 
-/// What must work again if the run is undone. For some seconds, leases name processes that have stopped; these do not count.
+/// What must work again if the run is undone. For some seconds, leases name processes that have stopped; these do not count. Nor do
+/// the copies of CAs in the API, which only some plans look at.
 fn baseline(profile: &Profile, live: &Live) -> Vec<Check> {
     let counts = |check: &&Check| {
         let renewer = profile.renewer(check);
-        renewer.is_none_or(|one| live.identity(&one.id).is_some())
+        !matches!(check.kind, CheckKind::Copy | CheckKind::Dropped)
+            && renewer.is_none_or(|one| live.identity(&one.id).is_some())
     };
     live.health.iter().filter(counts).cloned().collect()
 }
@@ -232,7 +234,7 @@ fn baseline(profile: &Profile, live: &Live) -> Vec<Check> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::live_state::{CheckKind, Identity, Running};
+    use crate::node::live_state::{Identity, Running};
     use crate::node::profile::builtin;
 
     #[test]
@@ -255,5 +257,16 @@ mod tests {
             is_starting: false,
         });
         assert_eq!(baseline(&profile, &live), [lease]);
+    }
+
+    #[test]
+    fn a_rollback_does_not_wait_for_checks_that_it_does_not_make() {
+        let profile = builtin::load(builtin::text("kubeadm").unwrap()).unwrap();
+        let copy = Check::new(CheckKind::Copy, "configmap kube-public/cluster-info", None);
+        let live = Live {
+            health: vec![copy],
+            ..Live::default()
+        };
+        assert_eq!(baseline(&profile, &live), []);
     }
 }
