@@ -126,3 +126,16 @@ fn a_worker_installs_a_ca_that_was_renewed_on_a_control_plane() {
     let words = ["verify", "-CAfile", ca, "-purpose", "sslclient", leaf];
     other("openssl", &words, &node.root).exits(0);
 }
+
+/// It joined during the rotation, so no run of its own has added the new CA, which can be older than the former one.
+#[test]
+fn a_worker_does_not_guess_which_of_two_companys_cas_is_the_new_one() {
+    let node = worker("p256", "fresh");
+    let other = Node::real("intermediate", "fresh");
+    let both = [&node, &other].map(|node| node.read("/etc/kubernetes/pki/ca.crt"));
+    node.write("/etc/kubernetes/pki/ca.crt", both.concat());
+    node.run(&["ca", "rotate", "drop", "--yes"])
+        .exits(5)
+        .says("no run on this node says which is the new one")
+        .says("drop --from DIR");
+}

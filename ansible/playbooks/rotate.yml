@@ -114,7 +114,7 @@
     - name: Require the phase before
       ansible.builtin.assert:
         that:
-          # Any tenant can keep his copy of the CAs from being updated. The next phase names it.
+          # Any tenant can keep his copy of the CAs from being updated, and any worker can keep a request waiting. The next phase names them.
           - not rescue_kit_left.result.changed | default(false) or rescue_kit_left.result.plan is defined and rescue_kit_steps | length == 0
           - rescue_kit_phase != 'drop' or not rescue_kit_is_worker or rescue_kit_of_former_ca | length == 0
         fail_msg: >-
@@ -124,7 +124,8 @@
       vars:
         rescue_kit_steps: >-
           {{ rescue_kit_left.result.plan.phases.commit
-          + rescue_kit_left.result.plan.phases.converge | rejectattr('act.publish', 'defined') | list }}
+          + rescue_kit_left.result.plan.phases.converge | rejectattr('act.publish', 'defined')
+          | rejectattr('act.approve_request', 'defined') | rejectattr('act', 'eq', 'approve') | list }}
       when: rescue_kit_phase in rescue_kit_before
 
     # The new keys are gone if the first control plane was given up, and after an earlier `drop`.

@@ -36,11 +36,12 @@ impl<'a> Generations<'a> {
     pub fn of(authority: &'a AuthorityState) -> Option<Self> {
         let chain = authority.chain.present()?;
         let mut signing = vec![chain.first()?];
-        // Follow the issuers from an intermediate CA up to its root.
+        // Follow the issuers from an intermediate CA up to its root. The former CA may have signed the new one.
         while let Some(last) = signing.last()
             && !last.self_issued()
             && let Some(above) = chain.iter().find(|cert| cert.subject == last.issuer)
             && !signing.contains(&above)
+            && authority.old_key != Some(above.key_digest())
         {
             signing.push(above);
         }
@@ -50,6 +51,13 @@ impl<'a> Generations<'a> {
             signing,
             new_key: authority.new_key,
         })
+    }
+
+    /// Whether [`Self::position`] may take the former CA for the new one. `ca rotate begin` keeps the subject and gives a later date; a
+    /// company's CA can be older than the cluster's.
+    pub fn is_uncertain(&self) -> bool {
+        let is_renamed = |other: &&Cert| other.subject != self.signing[0].subject;
+        self.new_key.is_none() && self.other.iter().any(is_renamed)
     }
 
     /// The phase that the certificates show. Unless a run on this node added the new CA, it is the one whose certificate begins later.

@@ -57,6 +57,9 @@ pub struct Inventory {
 pub struct KeyChange {
     pub before: Vec<Digest>,
     pub after: Vec<Digest>,
+    /// The digests of the certificates that the operator gave for the new CA.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub given: Vec<Digest>,
 }
 
 /// What the runs of a node have changed, oldest first.
@@ -173,6 +176,12 @@ pub struct AuthorityState {
     /// The new key of an unfinished rotation, if a run on this node added it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_key: Option<Digest>,
+    /// The key that signed before that run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_key: Option<Digest>,
+    /// The digests of the certificates that the operator gave for the keys in the file, in the phase trust.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub given: Vec<Digest>,
     /// Keys that the last phase of a rotation left in the file, and that are gone although no run dropped them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub vanished: Vec<Digest>,
@@ -498,15 +507,12 @@ impl Inventory {
     /// keys have no dates, and a company's CA can be older than the cluster's.
     pub fn add_rotations(&mut self, rotations: &Rotations) {
         let changes = &rotations.done;
-        let new_key = |keys: Vec<Digest>| {
-            let is_unfinished =
-                |change: &&KeyChange| change.after.iter().all(|key| keys.contains(key));
-            changes
-                .iter()
-                .rev()
-                .filter(is_unfinished)
-                .find_map(|change| change.added().next())
+        let unfinished = |keys: &[Digest]| {
+            changes.iter().rfind(|change| {
+                change.added().next().is_some() && change.after.iter().all(|key| keys.contains(key))
+            })
         };
+        let new_key = |keys: &[Digest]| unfinished(keys)?.added().next();
         for ca in &mut self.authorities {
             let keys = ca.trusted_keys();
             let own = ca.cert().map(Cert::key_digest);
@@ -515,10 +521,14 @@ impl Inventory {
                 .rfind(|change| own.is_some_and(|own| change.after.contains(&own)));
             let left = last.into_iter().flat_map(|change| &change.after);
             ca.vanished = left.filter(|key| !keys.contains(key)).copied().collect();
-            ca.new_key = new_key(keys);
+            ca.new_key = new_key(&keys);
+            ca.old_key = unfinished(&keys).and_then(|change| change.before.first().copied());
+            let adds_any = |change: &&KeyChange| change.added().any(|key| keys.contains(&key));
+            let adding = changes.iter().filter(adds_any);
+            ca.given = adding.flat_map(|change| &change.given).copied().collect();
         }
         for pair in &mut self.key_pairs {
-            pair.new_key = new_key(pair.trusted_keys());
+            pair.new_key = new_key(&pair.trusted_keys());
         }
         // The account of etcd can add a former CA of the cluster to its own file.
         let cas = self

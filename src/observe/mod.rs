@@ -244,6 +244,8 @@ fn authorities(
             chain,
             external: authority.external && key == Observed::Absent,
             may_be_planted: false,
+            old_key: None,
+            given: Vec::new(),
             vanished: Vec::new(),
             key,
             copies: Vec::new(),

@@ -366,6 +366,12 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
     remaining.extend(before.into_iter().chain(after));
     remaining.extend(of_others(commits, inventory));
     remaining.extend(rotation::still_valid(seen, inventory));
+    remaining.extend(rotation::open_watches(
+        &draft.keys,
+        inventory,
+        profile,
+        &restarts,
+    ));
     let downtime_seconds = restarts.downtime(profile);
     draft.phases.hold = restarts.hold;
     draft.phases.converge = restarts.converge;

@@ -58,7 +58,7 @@ impl Restarts {
 
 impl Restarts {
     /// Whether the plan starts this component.
-    fn starts(&self, id: &str) -> bool {
+    pub(super) fn starts(&self, id: &str) -> bool {
         let mut steps = self.converge.iter();
         steps.any(|step| {
             step.who == id && matches!(step.act, ProcessAction::Start | ProcessAction::Restart)
@@ -505,9 +505,16 @@ impl Draft<'_> {
     }
 
     fn approve_requests(&mut self, policy: &Policy) {
+        let mut why =
+            "was asked for (--approve-request), if it has no name of a control plane".to_owned();
+        // The operator may have read the uid, with other names, in a message of the worker that asks.
+        for check in &self.live.health {
+            if let (CheckKind::Approval, Outcome::Fail(waiting)) = (check.kind, &check.outcome) {
+                why = format!("{why}; {waiting}");
+            }
+        }
         for uid in &policy.approve_requests {
-            let why = "was asked for (--approve-request), if it has no name of a control plane";
-            self.push("node", ProcessAction::ApproveRequest(uid.clone()), why);
+            self.push("node", ProcessAction::ApproveRequest(uid.clone()), &why);
         }
     }
 

@@ -970,3 +970,39 @@ fn drop_keeps_a_later_renewal_of_the_new_ca() {
         rk ca rotate drop --from new --yes; cmp renewed "$own.crt""#;
     with_stick("ext4", script);
 }
+
+/// `open` would wait for a lock that the owner of the FIFO can keep.
+#[test]
+fn a_fifo_is_never_opened() {
+    let script = r#"mkdir -m 1777 shared; mkfifo shared/.backup-x.new shared/fifo; chown 1000 shared/.backup-x.new
+        traced() { strace -f -qq -A -o trace -e trace=open,openat "$binary" "$@"; }
+        traced backup create --to shared; traced inspect --from shared || true; traced plan --answers shared/fifo || true
+        grep 'backup-x.new' trace; grep fifo trace
+        [ -z "$(grep 'backup-x.new"\|fifo"' trace | grep -v 'O_PATH\|O_DIRECTORY')" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn drop_takes_no_other_certificate_for_the_new_key() {
+    let script = r#"cp "$pki/ca.crt" "$pki/ca.key" .; rk ca rotate begin ca --out new --yes
+        for phase in trust sign; do rk ca rotate $phase --from new --yes; done
+        mkdir forged; openssl req -x509 -key ca.key -subj /CN=issuer -out issuer.crt
+        openssl x509 -in new/ca.crt -CA issuer.crt -CAkey ca.key -days 3000 | cat - issuer.crt >forged/ca.crt
+        refused 'has another certificate for the new key' ca rotate drop --from forged --yes
+        openssl x509 -in new/ca.crt -CA ca.crt -CAkey ca.key -days 1 >forged/ca.crt
+        rk ca rotate drop --from forged --yes || rk ca rotate drop --from new --yes; cmp new/ca.crt "$pki/ca.crt""#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_former_ca_does_not_stay_as_the_issuer_of_the_new_one() {
+    let script = r#"mkdir new both; cp "$pki/ca.crt" "$pki/ca.key" .
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=below -days 3000 -CA ca.crt -CAkey ca.key -keyout new/ca.key -out new/ca.crt
+        cat new/ca.crt ca.crt >both/ca.crt
+        refused 'would stay trusted for good' ca rotate trust --from both --yes
+        for phase in trust sign; do rk ca rotate $phase --from new --yes; done
+        for from in '--from both' ca; do
+            rk ca rotate drop $from --yes; cmp new/ca.crt "$pki/ca.crt"; rk rollback --yes
+        done"#;
+    with_stick("ext4", script);
+}

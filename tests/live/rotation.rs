@@ -137,7 +137,12 @@ fn the_clusters_ca_gives_way_under_a_writer_while_machines_join() {
         &format!("awk '/BEGIN/ {{ n++ }} n == 2' {PKI}/ca.crt >/root/new.crt"),
     );
     lab.shell("s1", leads);
-    for node in ["cp1", "cp2", "cp3", "w1", "s1"] {
+    for node in NODES {
+        turn(&lab, node, "drop")
+            .ok()
+            .says("go on until the API server restarts");
+    }
+    for node in ["w1", "s1"] {
         turn(&lab, node, "drop").ok();
     }
     let seen = meter.stop();

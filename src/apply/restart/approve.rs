@@ -122,8 +122,11 @@ impl ProcessController<'_> {
         let path = format!("{}/{name}/approval", serving::REQUESTS);
         let sent = self.access().kube(ANSWER).map_err(GateError::from);
         let sent = sent.and_then(|kube| Ok(kube.replace(&path, &approved)?));
+        let names = serving::shown_names(request).unwrap_or_default();
+        let names: Vec<String> = names.iter().map(San::to_string).collect();
         match sent {
-            Ok(_) => Ok(format!("{name} was approved")),
+            Ok(_) if names.is_empty() => Ok(format!("{name} was approved")),
+            Ok(_) => Ok(format!("{name} was approved for {}", names.join(", "))),
             Err(error) => Err(format!("{name} could not be approved: {error}")),
         }
     }

@@ -179,7 +179,9 @@ fn is_of_former_ca(id: &str, given: &Given, inventory: &Inventory) -> bool {
         .credential(id)
         .and_then(|one| inventory.authority(&one.signer));
     let (Some(cas), Some((leaf, others))) = (
-        authority.and_then(Generations::of),
+        authority
+            .and_then(Generations::of)
+            .filter(|cas| !cas.is_uncertain()),
         given.chain.split_first(),
     ) else {
         return false;

@@ -22,11 +22,12 @@ use crate::node::inventory::{
 };
 use crate::node::live_state::{CheckKind, Outcome};
 use crate::node::location::{Observed, Place};
-use crate::node::profile::Profile;
+use crate::node::profile::{Profile, Role};
 use crate::pki::anchor;
 use crate::pki::cert::Cert;
 use crate::pki::digest::Digest;
 use crate::plan::replacement::Replacement;
+use crate::plan::restarts::Restarts;
 use crate::plan::step::{Remaining, Slot, Source};
 
 pub(super) use pair::turn as pair_turn;
@@ -189,6 +190,29 @@ pub(super) fn still_valid<'a>(
     })
 }
 
+/// The API server checks a client's certificate when a request begins, and a watch can last for a year.
+pub(super) fn open_watches(
+    keys: &[KeyChange],
+    inventory: &Inventory,
+    profile: &Profile,
+    restarts: &Restarts,
+) -> Option<Remaining> {
+    let server = profile.with_role(Role::ApiServer)?;
+    let is_dropped = |ca: &&AuthorityState| {
+        let stays = ca.trusted_keys();
+        let mut changes = keys.iter().filter(|change| change.after == stays);
+        server.uses.contains_key(&ca.id) && changes.any(|change| change.removed().next().is_some())
+    };
+    let ca = inventory.authorities.iter().find(is_dropped)?;
+    let goes_on = !restarts.converge.is_empty() && !restarts.starts(&server.id);
+    goes_on.then(|| Remaining {
+        consumer: ca.id.clone(),
+        command: Some("rescue-kit run --restart always".to_owned()),
+        why: "watches that clients of the former CA have opened go on until the API server restarts; only after a leak, or to lock a worker out:"
+            .to_owned(),
+    })
+}
+
 /// Updates the inventory to the state after the phase, for the rest of the plan.
 pub(super) fn project(inventory: &mut Inventory, id: &str, chain: &[Cert]) {
     let mut authorities = inventory.authorities.iter_mut();
@@ -255,7 +279,10 @@ impl OnNode<'_> {
             self.profile,
         )?);
         replacements.extend(self.anchors(&chain, "trusts both CAs"));
-        Ok(self.done(replacements, chain))
+        let mut change = self.done(replacements, chain);
+        let given = successor.chain.iter().map(|cert| Digest::of(&cert.der));
+        change.keys.given = given.collect();
+        Ok(change)
     }
 
     /// Refuses a certificate that must not be trusted, and one that is not a new CA.
@@ -278,9 +305,14 @@ impl OnNode<'_> {
         if is_dropped(new) {
             return refuse(DROPPED_KEY.0.to_owned(), DROPPED_KEY.1);
         }
+        let hint = "leave the issuers out of the new CA's file";
         if successor.chain.iter().any(is_dropped) {
-            let hint = "leave the issuers out of the new CA's file";
             return refuse(DROPPED_KEY.0.to_owned(), hint);
+        }
+        let mut issuers = successor.chain[1..].iter();
+        if issuers.any(|cert| cert.spki == old.spki) {
+            let text = "would stay trusted for good, because the new CA's file has it as an issuer";
+            return refuse(text.to_owned(), hint);
         }
         let is_its = |cert: &&&Cert| successor.chain.contains(**cert);
         let others = &self.generations.other;
@@ -449,17 +481,24 @@ impl OnNode<'_> {
     fn remaining<'s>(&'s self, successor: Option<&'s Successor>) -> Result<Vec<&'s Cert>, Finding> {
         let refuse = |text: &str, hint: &str| Err(refusal(self.authority, text, hint));
         let Generations { signing, other, .. } = &self.generations;
-        let is_held = |cert: &&Cert| signing.iter().chain(other).any(|own| own.spki == cert.spki);
-        // The new CA may have been renewed since its directory was made.
-        let renewed = |cert: &'s Cert| {
-            let mut held = signing.iter().chain(other).copied();
-            let later =
-                held.find(|own| anchor::succeeds(own, cert) && own.not_after > cert.not_after);
-            later.unwrap_or(cert)
-        };
+        let mut held = signing.iter().chain(other);
         match successor {
-            Some(new) if is_held(&&new.chain[0]) => {
-                return Ok(new.chain.iter().filter(is_held).map(renewed).collect());
+            Some(new) if held.any(|own| own.spki == new.chain[0].spki) => {
+                if self.genuine(&new.chain[0]).is_none() {
+                    return refuse(
+                        "has another certificate for the new key than this directory",
+                        "one of them was changed: compare both with the original, and name the directory that the phase trust got",
+                    );
+                }
+                let is_new = |cert: &&Cert| self.authority.old_key != Some(cert.key_digest());
+                let chain = new.chain.iter().filter(is_new);
+                return Ok(chain.filter_map(|cert| self.genuine(cert)).collect());
+            },
+            None if self.authority.external && self.generations.is_uncertain() => {
+                return refuse(
+                    "has two CAs, and no run on this node says which is the new one",
+                    "name the directory with its certificate: rescue-kit ca rotate drop --from DIR",
+                );
             },
             None if self.generations.position() == Position::Signing => return Ok(signing.clone()),
             // Without the CA's key on this node, only the leaves show which CA signs.
@@ -470,6 +509,19 @@ impl OnNode<'_> {
             "still signs with the older of its two CAs",
             "let the new one sign first: rescue-kit ca rotate sign --from DIR; to abandon the rotation: rescue-kit rollback",
         )
+    }
+
+    /// The certificate that stays for one in the directory of `drop`. Anybody can put a public key into a certificate of his own, so
+    /// that of the directory counts only if the phase trust got it. The node's may have been renewed since, or forged by etcd's account.
+    fn genuine<'s>(&'s self, cert: &'s Cert) -> Option<&'s Cert> {
+        let Generations { signing, other, .. } = &self.generations;
+        let held = || signing.iter().chain(other).copied();
+        let was_given = self.authority.given.contains(&Digest::of(&cert.der))
+            && held().any(|own| own.spki == cert.spki);
+        let own = held().find(|own| {
+            anchor::succeeds(own, cert) && (!was_given || own.not_after > cert.not_after)
+        });
+        own.or_else(|| was_given.then_some(cert))
     }
 
     /// All certificates of the CA's file, the signing one first.
@@ -572,6 +624,7 @@ impl OnNode<'_> {
             keys: KeyChange {
                 before: self.authority.trusted_keys(),
                 after: chain.iter().map(Cert::key_digest).collect(),
+                ..KeyChange::default()
             },
             chain,
         }

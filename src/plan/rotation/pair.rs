@@ -115,6 +115,7 @@ fn trusting<'a>(
         keys: KeyChange {
             before: pair.trusted_keys(),
             after,
+            ..KeyChange::default()
         },
         ..RotationChange::default()
     }

@@ -194,6 +194,8 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
         authorities: vec![AuthorityState {
             new_key: None,
             may_be_planted: false,
+            old_key: None,
+            given: Vec::new(),
             vanished: Vec::new(),
             copies: Vec::new(),
             signing: Vec::new(),
