@@ -96,7 +96,7 @@ fn the_request_of_another_node_is_approved_only_as_it_was_shown() {
     assert_eq!(field(".status.conditions"), "");
     let honest = ask("w9");
     lab.kit("cp1", &["run", "--check", "--approve-request", &honest])
-        .prints("w9 for w9");
+        .says("w9 for w9");
     approve(&honest).ok().says("was approved for w9");
     lab.wait("certificate", || !field(".status.certificate").is_empty());
 }
