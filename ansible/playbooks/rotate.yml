@@ -100,7 +100,7 @@
     - name: Try the phase before
       rescue_kit.node.rescue_kit:
         command: "{{ rescue_kit_rotate }} rotate {{ rescue_kit_before[rescue_kit_phase] }} --from ."
-        flags: "{{ rescue_kit_all_flags }}"
+        flags: "{{ rescue_kit_all_flags | combine({'san': []}) }}"
         # Only `drop` tries `sign`, which needs the new CA's key, and then not on workers.
         files: "{{ rescue_kit_keys.files if rescue_kit_phase == 'drop' else rescue_kit_public }}"
       check_mode: true

@@ -7,6 +7,7 @@ use clap::builder::FalseyValueParser;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::pki::digest::Digest;
+use crate::plan::step::NamedRequest;
 
 /// Brings back a Kubernetes control plane whose certificates expired, offline.
 #[derive(Debug, Parser)]
@@ -375,8 +376,8 @@ pub struct Restarts {
     /// Approve the kubelet's request for a serving certificate, if the kubelet made it and it names only this node
     #[arg(long, env = "RESCUE_KIT_APPROVE_SERVING", value_parser = FalseyValueParser::new())]
     pub approve_serving: bool,
-    /// Approve the request of another node's kubelet that `inspect` shows with this uid
-    #[arg(long, value_name = "UID", value_delimiter = ',', value_parser = uid)]
+    /// Approve the request that `inspect` shows with this uid, if that node made it and it has no other names than these
+    #[arg(long, value_name = "UID=NODE,IP|DNS...", value_parser = named_request)]
     pub approve_request: Vec<String>,
     /// Restart this node's etcd member although another member does not answer
     #[arg(long, env = "RESCUE_KIT_DESPITE_PEERS", value_parser = FalseyValueParser::new())]
@@ -1061,12 +1062,7 @@ pub enum Shell {
     Zsh,
 }
 
-fn uid(text: &str) -> Result<String, &'static str> {
-    let is_uid = text.len() == 36
-        && text
-            .bytes()
-            .all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
-    is_uid
-        .then(|| text.to_owned())
-        .ok_or("it is no uid of Kubernetes")
+fn named_request(text: &str) -> Result<String, &'static str> {
+    let named = NamedRequest::parse(text).map(|_| text.to_owned());
+    named.ok_or("give the uid, the node and all of its names, such as UID=w1,192.0.2.21")
 }

@@ -144,7 +144,7 @@ pub struct Policy {
     pub hold_controllers: bool,
     /// Approves the kubelet's request for a serving certificate.
     pub approve_serving: bool,
-    /// The uids of other kubelets' requests for serving certificates to approve.
+    /// Other kubelets' requests for serving certificates to approve, as [`step::NamedRequest`] reads them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approve_requests: Vec<String>,
     /// Restarts components even if another etcd member does not answer.
@@ -408,7 +408,8 @@ pub fn reasons(
         Some(rotation) if rotation.reissues(credential, inventory) => {
             vec!["is of the former CA".to_owned()]
         },
-        Some(_) => Vec::new(),
+        Some(_) if credential.external => Vec::new(),
+        Some(_) => lacking_names(credential, policy),
         None => reasons_to_renew(credential, inventory, policy),
     };
     if !reasons.is_empty() {
@@ -438,12 +439,17 @@ fn reasons_to_renew(
     if policy.templates.contains_key(&credential.id) {
         reasons.push("has a template of its own (--template)".to_owned());
     }
-    if let Some(cert) = credential.cert() {
-        let asked = recipe::asked_names(credential, policy);
-        let new = asked.filter(|name| !cert.sans.iter().any(|san| san.covers(name)));
-        reasons.extend(new.map(|name| format!("lacks {name} (--san)")));
-    }
+    reasons.extend(lacking_names(credential, policy));
     reasons
+}
+
+fn lacking_names(credential: &CredentialState, policy: &Policy) -> Vec<String> {
+    let Some(cert) = credential.cert() else {
+        return Vec::new();
+    };
+    let asked = recipe::asked_names(credential, policy);
+    let new = asked.filter(|name| !cert.sans.iter().any(|san| san.covers(name)));
+    new.map(|name| format!("lacks {name} (--san)")).collect()
 }
 
 /// What the operator must do after a run in a copied tree, whose own plan may have the commands of anybody.

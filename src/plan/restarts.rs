@@ -505,16 +505,9 @@ impl Draft<'_> {
     }
 
     fn approve_requests(&mut self, policy: &Policy) {
-        let mut why =
-            "was asked for (--approve-request), if it has no name of a control plane".to_owned();
-        // The operator may have read the uid, with other names, in a message of the worker that asks.
-        for check in &self.live.health {
-            if let (CheckKind::Approval, Outcome::Fail(waiting)) = (check.kind, &check.outcome) {
-                why = format!("{why}; {waiting}");
-            }
-        }
-        for uid in &policy.approve_requests {
-            self.push("node", ProcessAction::ApproveRequest(uid.clone()), &why);
+        let why = "was asked for (--approve-request), if it has no other names, and none of a control plane";
+        for named in &policy.approve_requests {
+            self.push("node", ProcessAction::ApproveRequest(named.clone()), why);
         }
     }
 

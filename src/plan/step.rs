@@ -12,6 +12,7 @@ use crate::pki::cert::Cert;
 use crate::pki::cert_template::Template;
 use crate::pki::digest::Digest;
 use crate::pki::key::{KeyAlgorithm, KeyForm};
+use crate::pki::san::San;
 use crate::pki::utc::Utc;
 
 /// The id of a step in its plan: `s03`, `c11`.
@@ -285,6 +286,28 @@ pub struct Converge {
     pub why: String,
 }
 
+/// A value of `--approve-request`: `UID=NODE,NAME...`. The operator may have read the uid in a message that a worker forged, so the names
+/// that he has checked belong to it.
+#[derive(Debug)]
+pub struct NamedRequest<'a> {
+    pub uid: &'a str,
+    pub node: &'a str,
+    /// With that of the node.
+    pub names: Vec<San>,
+}
+
+impl<'a> NamedRequest<'a> {
+    pub fn parse(text: &'a str) -> Option<Self> {
+        let (uid, names) = text.split_once('=')?;
+        let is_digit = |byte: u8| byte.is_ascii_hexdigit() || byte == b'-';
+        (uid.len() == 36 && uid.bytes().all(is_digit)).then_some(Self {
+            uid,
+            node: names.split(',').next()?,
+            names: names.split(',').map(San::parse).collect::<Option<_>>()?,
+        })
+    }
+}
+
 /// An action on a component.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -313,7 +336,7 @@ pub enum ProcessAction {
     },
     /// Approves the kubelet's request for a serving certificate.
     Approve,
-    /// Approves the request for a serving certificate that has this uid.
+    /// Approves the request for a serving certificate that this [`NamedRequest`] names.
     ApproveRequest(String),
     /// Waits until the control plane is stable.
     Settle,

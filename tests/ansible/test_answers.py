@@ -105,6 +105,10 @@ class AnswersOfNodes(unittest.TestCase):
                 pathlib.Path(directory).chmod(mode)
                 self.assertEqual(subprocess.run(["sh", "-c", lines], input=b"", check=False).returncode, status)
 
+    def test_what_drop_leaves_open_is_shown(self):
+        left = {"stdout": b'{"next": [{"consumer": "ca", "why": "watches go on:", "command": "restart"}]}', "stderr": b""}
+        self.assertEqual(rescue_kit.ended("ca rotate drop", 0, left)["warnings"], ["ca: watches go on: restart"])
+
     def test_messages_are_not_padded(self):
         self.assertEqual(rescue_kit.printable("ok" + " " * 200 + "\u2800cp1"), "ok \N{REPLACEMENT CHARACTER}cp1")
 

@@ -96,7 +96,10 @@ fn a_forged_plan_is_shown_with_its_requests_and_without_a_crash() {
 fn a_request_to_approve_is_not_ignored_without_an_api_server() {
     let node = Node::real("p256", "expired");
     let before = node.snapshot();
-    let uid = "00000000-0000-0000-0000-000000000000";
+    let uid = "00000000-0000-0000-0000-000000000000=w1,192.0.2.21";
+    node.run(&["run", "--yes", "--approve-request", &uid[..36]])
+        .exits(2)
+        .says("give the uid, the node");
     node.run(&["run", "--yes", "--approve-request", uid])
         .exits(5)
         .says("cannot be approved");

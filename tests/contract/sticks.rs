@@ -957,7 +957,9 @@ fn sign_keeps_a_name_that_the_operator_gives() {
         rk ca rotate trust --from new --san kept.example --yes 2>&1 | grep 'only for `ca rotate sign`'
         rk ca rotate trust --from new --yes; rk ca rotate sign --from new --san etcd-server=kept.example --yes
         openssl x509 -in "$pki/etcd/server.crt" -noout -text >said; grep 'Issuer: CN = below' said; grep DNS:kept.example said
-        [ -z "$(grep lost.example said)" ]"#;
+        [ -z "$(grep lost.example said)" ]
+        rk ca rotate sign --from new --san etcd-server=later.example --yes
+        openssl x509 -in "$pki/etcd/server.crt" -noout -text | grep DNS:later.example"#;
     with_stick("ext4", script);
 }
 

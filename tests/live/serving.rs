@@ -80,7 +80,10 @@ fn the_request_of_another_node_is_approved_only_as_it_was_shown() {
         lab.shell("cp1", &format!("name={name}; {ASK}"));
         field(".metadata.uid")
     };
-    let approve = |uid: &str| lab.kit("cp1", &["run", "--yes", "--approve-request", uid]);
+    let approve = |uid: &str| {
+        let named = format!("{uid}=w9,kubernetes");
+        lab.kit("cp1", &["run", "--yes", "--approve-request", &named])
+    };
     let shown = ask("w9");
     let (_, said) = lab.json("cp1", &["verify"]);
     assert!(
@@ -94,9 +97,7 @@ fn the_request_of_another_node_is_approved_only_as_it_was_shown() {
         .exits(3)
         .says("is a name of a control plane");
     assert_eq!(field(".status.conditions"), "");
-    let honest = ask("w9");
-    lab.kit("cp1", &["run", "--check", "--approve-request", &honest])
-        .says("w9 for w9");
-    approve(&honest).ok().says("was approved for w9");
+    approve(&ask("w8")).exits(3).says("it also asks for w8");
+    approve(&ask("w9")).ok().says("was approved for w9");
     lab.wait("certificate", || !field(".status.certificate").is_empty());
 }

@@ -317,7 +317,7 @@ def ended(command, status, left):
         return {**result, "failed": True, "msg": reasons[0] + more, "reasons": reasons}
     made = {name.removeprefix("work/"): content.decode(errors="replace") for name, content in left.items() if name.startswith("work/")}
     # A node that "works, but" succeeds, and nobody would read why.
-    if not status and (reasons := sentences(answer)):
+    if not status and (reasons := sentences(answer) + left_to_do(command, answer)):
         more = [f"and {len(reasons) - MOST_WARNINGS} more; on the node: rescue-kit verify"] if len(reasons) > MOST_WARNINGS else []
         result["warnings"] = reasons[:MOST_WARNINGS] + more
     return {**result, "failed": False, "files": made, "result": answer, "stderr": stderr}
@@ -335,6 +335,12 @@ def differences(diff):
         return []
     sides = {side: {cert["id"]: cert for cert in diff[side]} for side in ("before", "after")}
     return [{**sides, "before_header": "certificates", "after_header": "certificates"}]
+
+
+def left_to_do(command, answer):
+    """Whom the former CA still lets in after `drop`."""
+    steps = answer.get("next", []) if command.startswith("ca rotate drop") else []
+    return [printable(f"{one['consumer']}: {one['why']} {one['command'] or ''}".strip()) for one in steps]
 
 
 def sentences(answer):

@@ -15,6 +15,7 @@ use crate::node::profile::Role;
 use crate::observe::live::serving::{self, Kubelet};
 use crate::pki::name::word;
 use crate::pki::san::San;
+use crate::plan::step::NamedRequest;
 
 /// How long the kubelet may take to write its request after its start.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -62,20 +63,23 @@ impl ProcessController<'_> {
         }
     }
 
-    /// Approves the request of another kubelet, whose names the operator has seen, unless one is that of a control plane.
-    pub(super) fn approve_request(&self, uid: &str) -> Converged {
+    /// Approves the request of another kubelet, whose names the operator has typed, unless one is that of a control plane.
+    pub(super) fn approve_request(&self, text: &str) -> Converged {
         let watch = Instant::now();
         let decided = || -> Result<Result<String, String>, GateError> {
-            let kube = self.access().kube(ANSWER)?;
+            let Some(named) = NamedRequest::parse(text) else {
+                return Ok(Err(format!("{} names no node", word(text))));
+            };
+            let (kube, uid) = (self.access().kube(ANSWER)?, named.uid);
             let Some(request) = serving::with_uid(&kube, uid)? else {
                 return Ok(Err(format!(
                     "{uid} was not approved: no such request is the newest that a kubelet waits for"
                 )));
             };
             let taken = self.names_of_control_planes(&kube)?;
-            Ok(self.decide(&request, why_not(&request, &taken)))
+            Ok(self.decide(&request, why_not(&request, &named, &taken)))
         };
-        let decided = decided().unwrap_or_else(|error| Err(unread(uid, &error)));
+        let decided = decided().unwrap_or_else(|error| Err(unread(text, &error)));
         let refused = decided.is_err();
         let (Ok(seen) | Err(seen)) = decided;
         Converged {
@@ -145,11 +149,18 @@ fn unread(request: &str, error: &GateError) -> String {
 }
 
 /// Why the request of another kubelet must not be approved, although the operator named it.
-fn why_not(request: &Value, of_control_planes: &[San]) -> Option<String> {
+fn why_not(request: &Value, named: &NamedRequest, of_control_planes: &[San]) -> Option<String> {
     let names = match serving::shown_names(request) {
         Ok(names) => names,
         Err(why) => return Some(why),
     };
+    let asker = serving::waiting_node(request).unwrap_or_default();
+    if asker != named.node {
+        return Some(format!("{asker} made it, not {}", word(named.node)));
+    }
+    if let Some(other) = names.iter().find(|name| !named.names.contains(name)) {
+        return Some(format!("it also asks for {other}"));
+    }
     let is_taken = |name: &&San| of_control_planes.iter().any(|own| own.covers(name));
     let taken = names.iter().find(is_taken)?;
     Some(format!(
@@ -198,7 +209,14 @@ mod tests {
     #[test]
     fn no_other_kubelet_gets_a_name_of_the_api_server() {
         let taken = ["api.lab", "*.apps.lab", "10.96.0.1"].map(|name| San::parse(name).unwrap());
-        let why = |name| why_not(&serving::tests::request("w1", None, name), &taken);
+        let why = |name| {
+            let named = NamedRequest {
+                uid: "",
+                node: "w1",
+                names: San::parse(name).into_iter().collect(),
+            };
+            why_not(&serving::tests::request("w1", None, name), &named, &taken)
+        };
         assert_eq!([why("w1"), why("IP:10.0.0.2")], [None, None]);
         for name in [
             "API.lab",
@@ -210,6 +228,18 @@ mod tests {
         ] {
             assert!(why(name).is_some(), "{name}");
         }
+    }
+
+    #[test]
+    fn a_request_is_approved_only_for_the_node_and_the_names_that_were_typed() {
+        let why = |typed: &str| {
+            let text = format!("00000000-0000-0000-0000-000000000000={typed}");
+            let request = serving::tests::request("w1", None, "IP:10.0.0.2");
+            why_not(&request, &NamedRequest::parse(&text).unwrap(), &[])
+        };
+        assert_eq!(why("w1,10.0.0.2"), None);
+        assert_eq!(why("w1,10.0.0.1").unwrap(), "it also asks for 10.0.0.2");
+        assert_eq!(why("w2,w1,10.0.0.2").unwrap(), "w1 made it, not w2");
     }
 
     #[test]

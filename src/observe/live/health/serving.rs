@@ -154,7 +154,7 @@ fn created(request: &Value) -> Option<&str> {
 }
 
 /// The node in whose name a request was made, if nobody has approved or denied it.
-fn waiting_node(request: &Value) -> Option<&str> {
+pub(crate) fn waiting_node(request: &Value) -> Option<&str> {
     let decided = request["status"]["conditions"].as_array();
     let node = request["spec"]["username"]
         .as_str()?
@@ -232,7 +232,7 @@ fn of_others(waiting: &BTreeMap<&str, &Value>) -> Option<Check> {
         shown.collect::<Vec<String>>().join("; ")
     );
     // No ready command: a node can ask for the name or the address of another one.
-    let hint = "only if all names and addresses of a request are that node's own by your inventory, not by what kubectl shows: rescue-kit run --approve-request <UID>";
+    let hint = "with the names and addresses that your inventory has for that node, not those that kubectl shows: rescue-kit run --approve-request <UID>=<NODE>,<IP>";
     let check = Check::new(CheckKind::Approval, "other nodes", Some(why)).with_hint(hint);
     (!waiting.is_empty()).then_some(check)
 }
