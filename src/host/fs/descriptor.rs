@@ -57,7 +57,7 @@ pub(super) fn open_noatime(
     let look = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC | more;
     let handle = retry(|| rustix::fs::openat(directory, name, look, Mode::empty()))?;
     match file_type(&rustix::fs::fstat(&handle)?) {
-        FileType::RegularFile | FileType::Directory => refuse_processes(handle.as_fd())?,
+        FileType::RegularFile | FileType::Directory => {},
         FileType::Symlink => return Err(Errno::LOOP),
         FileType::BlockDevice | FileType::CharacterDevice => return Err(Errno::NXIO),
         _ => return Ok(handle),
@@ -65,17 +65,19 @@ pub(super) fn open_noatime(
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC | OFlags::NOCTTY | more;
     let again = format!("/proc/self/fd/{}", handle.as_raw_fd());
     let open = |flags| match rustix::fs::open(&again, flags, Mode::empty()) {
-        // A rescue system may lack /proc.
-        Err(Errno::NOENT) => {
+        // A rescue system may lack /proc, or have it with `nosymfollow`.
+        Err(Errno::NOENT | Errno::LOOP) => {
             rustix::fs::openat(directory, name, flags | OFlags::NOFOLLOW, Mode::empty())
         },
         other => other,
     };
-    match retry(|| open(flags | OFlags::NOATIME)) {
+    let file = match retry(|| open(flags | OFlags::NOATIME)) {
         // Only the owner and root may use `O_NOATIME`.
         Err(Errno::PERM) => retry(|| open(flags)),
         other => other,
-    }
+    }?;
+    refuse_processes(file.as_fd())?;
+    Ok(file)
 }
 
 pub(super) fn meta(

@@ -156,6 +156,10 @@ fn descend<'a>(
             }
             continue;
         }
+        if is_other_process(parents.here(), &name) {
+            // As the kernel says for the magic links there.
+            return Err(Errno::LOOP);
+        }
         let Some(target) = parents.enter(name, &mut pass)? else {
             continue;
         };
@@ -171,6 +175,17 @@ fn descend<'a>(
         }
     }
     Ok(parents)
+}
+
+/// Whether a name is that of another process in `/proc`. Its user can keep a lock for which each lookup in that directory waits.
+fn is_other_process(directory: BorrowedFd<'_>, name: &OsStr) -> bool {
+    is_number(name)
+        && is_of_process(directory)
+        && read_link(directory, OsStr::new("self")).is_ok_and(|own| own != name)
+}
+
+fn is_number(name: &OsStr) -> bool {
+    name.as_encoded_bytes().iter().all(u8::is_ascii_digit)
 }
 
 /// Opens a handle of any file, directory or link.
@@ -234,6 +249,10 @@ impl Parents<'_> {
 }
 
 fn by_kernel(root: BorrowedFd<'_>, path: &Path, kind: OFlags) -> Result<OwnedFd, Errno> {
+    // It may be that of a process, which only `descend` can tell.
+    if path.iter().any(is_number) {
+        return Err(Errno::AGAIN);
+    }
     rustix::fs::openat2(
         root,
         path,
@@ -308,6 +327,19 @@ mod tests {
                 want.map(PathBuf::from),
                 "{}",
                 path.display()
+            );
+        }
+    }
+
+    #[test]
+    fn nothing_is_looked_up_in_the_directory_of_another_process() {
+        let root = rustix::fs::open("/", HANDLE, Mode::empty()).unwrap();
+        let parent = format!("/proc/{}/fd", std::os::unix::process::parent_id());
+        for resolver in [Resolver::Kernel, Resolver::Steps] {
+            let open = |path: &str| resolver.directory(root.as_fd(), Path::new(path)).err();
+            assert_eq!(
+                [open(&parent), open("/proc/self/fd")],
+                [Some(Errno::LOOP), None]
             );
         }
     }
