@@ -92,12 +92,14 @@ fetch_audits() {
 }
 
 # In a directory such as /var/tmp, another user could exchange the program before root runs it.
-install='others=$(find "${0%/*}/." -maxdepth 0 -perm -0002) above=$0
-while [ "${above%/*}" ] && [ "${above%/*}" != "$above" ]; do
-	above=${above%/*}
-	others=$others$(find "$above" -maxdepth 0 ! -user 0 ! -user "$(id -u)")
-done
-[ -z "$others" ] || { echo "another user could exchange $0; name a directory of root: RESCUE_KIT_PATH" >&2; exit 5; }
+install='ours() {
+	case $1 in / | .) return ;; esac
+	ours "$(dirname "$1")" && [ "$(find "$1" -maxdepth 0 \( -user 0 -o -user "$(id -u)" \) \
+		\( -type l -o -perm -1000 -o ! -perm -0002 \( -group 0 -o ! -perm -0020 \) \))" ]
+}
+above=$(dirname "$0")
+ours "$above" && real=$(cd "$above" && pwd -P) && ours "$real" && [ ! -k "$real" ] ||
+	{ echo "$above is missing, or another user could exchange $0; name another place: RESCUE_KIT_PATH" >&2; exit 5; }
 umask 022 && cat >"$0.new" && chmod 755 "$0.new" && mv "$0.new" "$0"'
 
 dead='' alive=''

@@ -26,7 +26,8 @@ pub(super) fn handover(context: &Context, arguments: &Handover) -> Result<Exit, 
         // The units start it as root, also after a cleaning of `/tmp`, when any user can make its name there.
         let binary = Path::new(&settings.binary);
         target.disk.refuse_others(binary)?;
-        for directory in binary.ancestors().skip(1) {
+        let real = target.disk.real_path(binary)?.unwrap_or_default();
+        for directory in binary.ancestors().skip(1).chain(real.ancestors().skip(1)) {
             target.disk.refuse_others_in(directory)?;
         }
         config::refuse_foreign_place(binary)?;

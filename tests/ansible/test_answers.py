@@ -103,6 +103,15 @@ class AnswersOfNodes(unittest.TestCase):
             lines = rescue_kit.ActionModule.compare(action)
             for mode, status in [(0o755, rescue_kit.OTHER_PROGRAM), (0o1777, rescue_kit.OPEN_DIRECTORY)]:
                 pathlib.Path(directory).chmod(mode)
+                self.assertEqual(subprocess.run(["sh", "-c", lines], input=b"", capture_output=True, check=False).returncode, status)
+
+    def test_a_program_that_others_can_change_is_replaced(self):
+        with tempfile.TemporaryDirectory() as directory:
+            program = pathlib.Path(directory, "rescue-kit")
+            program.write_text("the same")
+            lines = rescue_kit.ActionModule.compare(mock.Mock(options={"binary": program, "path": program}))
+            for mode, status in [(0o755, 0), (0o757, rescue_kit.OTHER_PROGRAM)]:
+                program.chmod(mode)
                 self.assertEqual(subprocess.run(["sh", "-c", lines], input=b"", check=False).returncode, status)
 
     def test_what_drop_leaves_open_is_shown(self):

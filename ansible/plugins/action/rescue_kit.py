@@ -61,12 +61,17 @@ MOST_SHOWN = 4000
 ON_NODE = pathlib.Path(__file__).with_name("on_node.sh")
 # The shell ends with this status if the node has another program. rescue-kit does not have this exit code.
 OTHER_PROGRAM = 90
-COMPARE = "echo {digest}'  '{path} | sha256sum -c >/dev/null 2>&1 || {{ cat >/dev/null; exit {status}; }}; "
+COMPARE = "[ ! -L {path} ] && ours {path} && echo {digest}'  '{path} | sha256sum -c >/dev/null 2>&1 || {{ cat >/dev/null; exit {status}; }}; "
 # And with this one if another user could exchange the program before root runs it.
 OPEN_DIRECTORY = 91
-CHECK_DIRECTORY = """\
+CHECK_DIRECTORY = r"""
+ours() {{
+    case $1 in / | .) return ;; esac
+    ours "$(dirname "$1")" && [ "$(find "$1" -maxdepth 0 \( -user 0 -o -user "$(id -u)" \) \
+        \( -type l -o -perm -1000 -o ! -perm -0002 \( -group 0 -o ! -perm -0020 \) \))" ]
+}}
 (umask 022; mkdir -p {parent}) 2>/dev/null
-[ -z "$(find {parent}/. -maxdepth 0 -perm -0002; find {above} -maxdepth 0 ! -user 0 ! -user "$(id -u)")" ] || {{ cat >/dev/null; exit {status}; }}
+ours {parent} && real=$(cd {parent} && pwd -P) && ours "$real" && [ ! -k "$real" ] || {{ cat >/dev/null; exit {status}; }}
 """
 UNPACK = "umask 077; dir=$(mktemp -d /run/rescue-kit.XXXXXX) && cd $dir && tar -xf - && exec sh ./on_node.sh "
 INSTALL = "umask 022; mkdir -p {parent} && cat >{path}.$$ && chmod 755 {path}.$$ && mv {path}.$$ {path}"
@@ -114,7 +119,7 @@ class ActionModule(ActionBase):
         if not self.options["binary"]:
             return ""
         file, path = pathlib.Path(self.options["binary"]), pathlib.PurePosixPath(self.options["path"])
-        check = CHECK_DIRECTORY.format(parent=shlex.quote(str(path.parent)), above=shlex.join(map(str, path.parents)), status=OPEN_DIRECTORY)
+        check = CHECK_DIRECTORY.format(parent=shlex.quote(str(path.parent)), status=OPEN_DIRECTORY)
         try:
             return check + COMPARE.format(digest=digest_of(file), path=shlex.quote(str(path)), status=OTHER_PROGRAM)
         except OSError as error:
@@ -154,7 +159,7 @@ class ActionModule(ActionBase):
         unpack = UNPACK + shlex.join(["service" if is_change else "session", *self.wanted_audits(flags)])
         ran = self.shell(compare + unpack, archive)
         if compare and ran["rc"] == OPEN_DIRECTORY:
-            raise AnsibleActionFail(f"another user could exchange {self.options['path']}; name a directory of root's with `path`, such as /opt/bin")
+            raise AnsibleActionFail(f"{self.options['path']} is in no directory that only root can change; name another place with `path`")
         if compare and ran["rc"] == OTHER_PROGRAM:
             self.install()
             ran = self.shell(unpack, archive)
