@@ -430,8 +430,15 @@ pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
     let mut files = inside.iter();
     let others = others.or_else(|| files.find_map(|path| disk.refuse_others(path).err()));
     match others {
-        Some(error @ StoreError::Others { .. }) => {
-            return Err(name_a_copy(path, error.to_string()));
+        Some(error @ StoreError::Others { uid, .. }) => {
+            // With the umask 002, the operator's group could change the copy, too.
+            let is_group = uid == rights::NOBODY && !rustix::process::geteuid().is_root();
+            let how = if is_group {
+                ", that is, by its group or by all; a copy needs `umask 022`"
+            } else {
+                ""
+            };
+            return Err(name_a_copy(path, format!("{error}{how}")));
         },
         Some(other) => return Err(other.into()),
         None => {},

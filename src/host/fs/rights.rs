@@ -10,7 +10,7 @@ use std::thread;
 
 use rustix::fs::{FileType, Stat, major, minor};
 use rustix::io::Errno;
-use rustix::process::{Gid, Uid, geteuid, getuid};
+use rustix::process::{Gid, Uid, geteuid, getgid, getuid};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 
 use super::attributes::{Writer, acl_writer};
@@ -108,8 +108,6 @@ impl Rights {
     /// The user, besides root and `trusted`, who can write to a file, or make files in a directory.
     pub(super) fn writer(file: BorrowedFd<'_>, stat: &Stat, trusted: u32) -> Self {
         let is_of_group = stat.st_mode & 0o020 != 0;
-        // Many users have a group of their own, with their number, which may write to all their files.
-        let has_members = ![0, stat.st_uid].contains(&stat.st_gid);
         let mounter = mounter(file, stat).filter(|uid| *uid != trusted);
         let (uid, gid) = if let Some(uid) = mounter {
             (uid, NOBODY)
@@ -119,7 +117,7 @@ impl Rights {
             return Self::Own;
         } else if stat.st_mode & 0o002 != 0 {
             return Self::ANYBODY;
-        } else if is_of_group && has_members {
+        } else if is_of_group && !has_own_group(stat) {
             (NOBODY, stat.st_gid)
         } else if is_of_group {
             // These bits of the mode also stand for all that an ACL allows.
@@ -139,6 +137,20 @@ impl Rights {
         uid: NOBODY,
         gid: NOBODY,
     };
+}
+
+/// Whether a file has root's group, or one that only its owner is in. Many users have such a group, which may write to all their files.
+fn has_own_group(stat: &Stat) -> bool {
+    static IS_ALONE: LazyLock<bool> = LazyLock::new(|| {
+        let accounts = passwd::accounts(&std::fs::read("/etc/passwd").unwrap_or_default());
+        let of_group = accounts.iter().filter(|one| one.gid == getgid().as_raw());
+        of_group.map(|one| one.uid).eq([getuid().as_raw()])
+    });
+    let (uid, gid) = (stat.st_uid, stat.st_gid);
+    if uid == 0 || uid != getuid().as_raw() {
+        return gid == 0 || gid == uid;
+    }
+    gid == 0 || gid == getgid().as_raw() && (gid == uid || gid >= FIRST_USER && *IS_ALONE)
 }
 
 /// Whether this thread has the rights of a user instead of root's.
