@@ -149,16 +149,16 @@ fn unread(request: &str, error: &GateError) -> String {
 }
 
 /// Why the request of another kubelet must not be approved, although the operator named it.
-fn why_not(request: &Value, named: &NamedRequest, of_control_planes: &[San]) -> Option<String> {
+fn why_not(request: &Value, typed: &NamedRequest, of_control_planes: &[San]) -> Option<String> {
     let names = match serving::shown_names(request) {
         Ok(names) => names,
         Err(why) => return Some(why),
     };
     let asker = serving::waiting_node(request).unwrap_or_default();
-    if asker != named.node {
-        return Some(format!("{asker} made it, not {}", word(named.node)));
+    if asker != typed.node {
+        return Some(format!("{asker} made it, not {}", word(typed.node)));
     }
-    if let Some(other) = names.iter().find(|name| !named.names.contains(name)) {
+    if let Some(other) = names.iter().find(|name| !typed.names.contains(name)) {
         return Some(format!("it also asks for {other}"));
     }
     let is_taken = |name: &&San| of_control_planes.iter().any(|own| own.covers(name));

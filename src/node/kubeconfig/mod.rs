@@ -82,7 +82,7 @@ pub enum KubeconfigError {
     #[error("is not UTF-8 text")]
     NotUtf8,
     /// Not strict YAML: a syntax error, duplicate key, merge key, second document or too many aliases.
-    #[error("is not a valid kubeconfig: line {line}: {cause}")]
+    #[error("is not a valid kubeconfig: line {line}: {cause:.200}")]
     Yaml {
         /// Counted from 1; 0 if unknown.
         line: u64,
@@ -93,14 +93,14 @@ pub enum KubeconfigError {
     Shape { part: &'static str },
     #[error("has no current-context")]
     NoCurrentContext,
-    #[error("has no {kind} named `{name}`")]
+    #[error("has no {kind} named `{name:.100}`")]
     Missing {
         /// `context`, `cluster` or `user`.
         kind: &'static str,
         /// The name without control characters.
         name: String,
     },
-    #[error("has more than one {kind} named `{name}`, which is ambiguous")]
+    #[error("has more than one {kind} named `{name:.100}`, which is ambiguous")]
     Ambiguous {
         /// `context`, `cluster` or `user`.
         kind: &'static str,

@@ -24,7 +24,7 @@ pub enum YamlError {
     #[error("it has no document")]
     Empty,
     /// A syntax error, duplicate key, merge key, second document or too many aliases.
-    #[error("line {line}: {cause}")]
+    #[error("line {line}: {cause:.200}")]
     Syntax {
         /// Counted from 1; 0 if unknown.
         line: u64,

@@ -138,6 +138,10 @@ fn try_kubeconfig(
     (disk, path): (&Disk, &Path),
     end: Instant,
 ) -> Result<AdminClient, LoginError> {
+    if Instant::now() > end {
+        let why = "not tried, because others took too long".to_owned();
+        return Err(LoginError::NotAccepted(why));
+    }
     let login = kubeconfigs::login(access, disk, path)?;
     if !access.is_for_this_cluster(&login)? {
         return Err(LoginError::OtherCluster);
