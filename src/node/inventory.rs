@@ -179,7 +179,7 @@ pub struct AuthorityState {
     /// The key that signed before that run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old_key: Option<Digest>,
-    /// The digests of the certificates that the operator gave for the keys in the file, in the phase trust.
+    /// The digests of the certificates that the operator gave in the last phase trust that added one of the file's keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub given: Vec<Digest>,
     /// Keys that the last phase of a rotation left in the file, and that are gone although no run dropped them.
@@ -524,8 +524,10 @@ impl Inventory {
             ca.new_key = new_key(&keys);
             ca.old_key = unfinished(&keys).and_then(|change| change.before.first().copied());
             let adds_any = |change: &&KeyChange| change.added().any(|key| keys.contains(&key));
-            let adding = changes.iter().filter(adds_any);
-            ca.given = adding.flat_map(|change| &change.given).copied().collect();
+            let adding = changes.iter().rfind(adds_any);
+            ca.given = adding
+                .map(|change| change.given.clone())
+                .unwrap_or_default();
         }
         for pair in &mut self.key_pairs {
             pair.new_key = new_key(&pair.trusted_keys());

@@ -81,6 +81,10 @@ impl Cert {
                 self.has_large_exponent(),
                 "has an RSA key with a large exponent, which Kubernetes refuses",
             ),
+            (
+                self.lacks_null(),
+                "has an RSA key with malformed parameters",
+            ),
         ];
         let first = is_bad.into_iter().find(|(is_bad, _)| *is_bad);
         first
@@ -94,6 +98,15 @@ impl Cert {
         let exponent = numbers.as_ref().and_then(|numbers| numbers.get(1));
         let is_rsa = matches!(self.key, KeyAlgorithm::Rsa(_));
         is_rsa && exponent.is_some_and(|exponent| exponent.value.len() > 4)
+    }
+
+    /// The parameters of an RSA key must be NULL (RFC 3279, section 2.3.1).
+    fn lacks_null(&self) -> bool {
+        let parameters = || {
+            let key = inside(&self.spki, tlv::SEQUENCE)?;
+            Some(key.first()?.children(tlv::SEQUENCE)?.get(1)?.raw)
+        };
+        matches!(self.key, KeyAlgorithm::Rsa(_)) && parameters() != Some(&[5, 0])
     }
 
     fn flaw_of_extensions(&self) -> Option<String> {

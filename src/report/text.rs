@@ -110,7 +110,10 @@ pub fn plan(plan: &Plan, inventory: &Inventory, paint: &dyn Paint) -> String {
         .keys
         .iter()
         .any(|change| change.added().next().is_some());
-    if adds_keys || given.any(|id| inventory.authority(id).is_some()) {
+    if adds_keys
+        || new_cas(plan).next().is_some()
+        || given.any(|id| inventory.authority(id).is_some())
+    {
         return text + &contents(plan, Some(inventory), paint);
     }
     text
@@ -193,9 +196,22 @@ fn switches(policy: &Policy) -> String {
     format!("\nplanned with{given}\n")
 }
 
+/// The certificates in the directory of a rotation, by the id of their CA; also those that the node has already.
+fn new_cas(plan: &Plan) -> impl Iterator<Item = (&String, &Cert)> {
+    let rotation = plan.policy.rotation.iter();
+    let cas = rotation.flat_map(|rotation| &rotation.authorities);
+    cas.flat_map(|(id, new)| std::iter::repeat(id).zip(new.iter().flat_map(|new| &new.chain)))
+}
+
 /// What the plan itself writes, besides new certificates: whoever signs it must see the CAs, keys and servers that the node will trust.
 fn contents(plan: &Plan, seen: Option<&Inventory>, paint: &dyn Paint) -> String {
-    let mut lines = BTreeSet::new();
+    let new = new_cas(plan).map(|(id, cert)| fingerprint(id, &cert.der));
+    let mut lines: BTreeSet<String> = new.collect();
+    let head = if lines.is_empty() {
+        "\nwrite these, too\n"
+    } else {
+        "\nthe new CAs; compare each with its original\n"
+    };
     for stage in &plan.phases.stage {
         let given = stage.recipe.given.iter();
         lines.extend(given.map(|cert| fingerprint(&stage.credential, &cert.der)));
@@ -232,7 +248,7 @@ fn contents(plan: &Plan, seen: Option<&Inventory>, paint: &dyn Paint) -> String 
     }
     let line = |line: &String| labelled("  -", "  -", &printable(line));
     let lines: String = lines.iter().map(line).collect();
-    paint.paint(Tone::Heading, "\nwrite these, too\n") + &lines
+    paint.paint(Tone::Heading, head) + &lines
 }
 
 /// The line for a certificate or public key. Two genuine files can be swapped, and a longer subject could hold another fingerprint.

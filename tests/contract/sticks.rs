@@ -990,6 +990,8 @@ fn drop_takes_no_other_certificate_for_the_new_key() {
         for phase in trust sign; do rk ca rotate $phase --from new --yes; done
         mkdir forged; openssl req -x509 -key ca.key -subj /CN=issuer -out issuer.crt
         openssl x509 -in new/ca.crt -CA issuer.crt -CAkey ca.key -days 3000 | cat - issuer.crt >forged/ca.crt
+        refused 'got other issuers' ca rotate drop --from forged --yes
+        openssl x509 -in new/ca.crt -CA issuer.crt -CAkey ca.key -days 3000 >forged/ca.crt
         refused 'has another certificate for the new key' ca rotate drop --from forged --yes
         openssl x509 -in new/ca.crt -CA ca.crt -CAkey ca.key -days 1 >forged/ca.crt
         rk ca rotate drop --from forged --yes || rk ca rotate drop --from new --yes; cmp new/ca.crt "$pki/ca.crt""#;
@@ -1003,8 +1005,26 @@ fn the_former_ca_does_not_stay_as_the_issuer_of_the_new_one() {
         cat new/ca.crt ca.crt >both/ca.crt
         refused 'would stay trusted for good' ca rotate trust --from both --yes
         for phase in trust sign; do rk ca rotate $phase --from new --yes; done
-        for from in '--from both' ca; do
-            rk ca rotate drop $from --yes; cmp new/ca.crt "$pki/ca.crt"; rk rollback --yes
-        done"#;
+        refused 'got other issuers in the phase trust' ca rotate drop --from both --yes
+        rk ca rotate drop --yes; cmp new/ca.crt "$pki/ca.crt"; rk rollback --yes
+        rm -r root/var/lib/rescue-kit/runs
+        rk ca rotate drop --from both --check | grep "$(openssl x509 -in ca.crt -outform der | sha256sum | cut -c -64)""#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn trust_takes_no_key_whose_algorithm_was_changed() {
+    let script = r#"mkdir new; openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=company -keyout rsa.key -out rsa.crt
+        change() {
+            echo -----BEGIN CERTIFICATE-----
+            openssl x509 -in "$1" -outform der | python3 -c 'if 1:
+                import sys; old, new = map(bytes.fromhex, sys.argv[1:])
+                sys.stdout.buffer.write(sys.stdin.buffer.read().replace(old, new))' "$2$3" "$2$4" | base64
+            echo -----END CERTIFICATE-----
+        }
+        change "$pki/ca.crt" 2a8648ce3d0301 07 06 >new/ca.crt
+        refused 'with another algorithm' ca rotate trust --from new --yes
+        change rsa.crt 2a864886f70d010101 0500 0400 >new/ca.crt
+        refused 'RSA key with malformed parameters' ca rotate trust --from new --yes"#;
     with_stick("ext4", script);
 }

@@ -179,9 +179,7 @@ fn is_of_former_ca(id: &str, given: &Given, inventory: &Inventory) -> bool {
         .credential(id)
         .and_then(|one| inventory.authority(&one.signer));
     let (Some(cas), Some((leaf, others))) = (
-        authority
-            .and_then(Generations::of)
-            .filter(|cas| !cas.is_uncertain()),
+        authority.and_then(Generations::of),
         given.chain.split_first(),
     ) else {
         return false;

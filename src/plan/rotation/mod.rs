@@ -39,6 +39,9 @@ const OTHER_KEY: (&str, &str) = (
     "name the same directory as then; to abandon the rotation: rescue-kit rollback",
 );
 
+/// The hint if `drop` is given other certificates than `trust`.
+const OTHER_CERTIFICATE: &str = "one of them was changed: compare both with the original, and name the directory that the phase trust got";
+
 /// The reason and the hint if `trust` is given the key of an earlier rotation, which may have leaked.
 const DROPPED_KEY: (&str, &str) = (
     "would trust a key again that this node has dropped",
@@ -293,6 +296,20 @@ impl OnNode<'_> {
             let text = format!("cannot be replaced by {}, which {why}", new.subject);
             return refuse(text, "make one: rescue-kit ca rotate begin --out DIR");
         }
+        if let Some(flaw) = successor.chain.iter().find_map(Cert::flaw) {
+            let text = format!("cannot be replaced by a file with a certificate that {flaw}");
+            return refuse(text, "get that file again from its issuer");
+        }
+        // The bits of a key say whether it is new, so they must not come in another wrapping.
+        let is_disguised = |cert: &Cert| {
+            let is_like =
+                |own: &Cert| own.key_digest() == cert.key_digest() && own.spki != cert.spki;
+            self.held().iter().any(is_like)
+        };
+        if successor.chain.iter().any(is_disguised) {
+            let text = "has a key that the new CA's file has with another algorithm";
+            return refuse(text.to_owned(), "get that file again from its issuer");
+        }
         if new.spki == old.spki && new.der != old.der {
             let hint = "the same key with another certificate is a renewal: rescue-kit ca renew, or run --ca-from DIR";
             return refuse("has the same key as the new CA".to_owned(), hint);
@@ -395,6 +412,10 @@ impl OnNode<'_> {
 
     fn drop(&self, successor: Option<&Successor>) -> Result<RotationChange, Finding> {
         let refuse = |text: String, hint: &str| Err(refusal(self.authority, &text, hint));
+        if successor.is_some_and(|new| self.has_other_issuers(new)) {
+            let text = "got other issuers in the phase trust than this directory has";
+            return refuse(text.to_owned(), OTHER_CERTIFICATE);
+        }
         if self.generations.other.is_empty() {
             let (own, issuers) = (self.generations.signing[0], &self.generations.signing[1..]);
             if successor.is_some_and(|new| new.chain[0].spki != own.spki) {
@@ -487,14 +508,13 @@ impl OnNode<'_> {
                 if self.genuine(&new.chain[0]).is_none() {
                     return refuse(
                         "has another certificate for the new key than this directory",
-                        "one of them was changed: compare both with the original, and name the directory that the phase trust got",
+                        OTHER_CERTIFICATE,
                     );
                 }
-                let is_new = |cert: &&Cert| self.authority.old_key != Some(cert.key_digest());
-                let chain = new.chain.iter().filter(is_new);
+                let chain = new.chain.iter();
                 return Ok(chain.filter_map(|cert| self.genuine(cert)).collect());
             },
-            None if self.authority.external && self.generations.is_uncertain() => {
+            None if self.generations.is_uncertain() => {
                 return refuse(
                     "has two CAs, and no run on this node says which is the new one",
                     "name the directory with its certificate: rescue-kit ca rotate drop --from DIR",
@@ -509,6 +529,15 @@ impl OnNode<'_> {
             "still signs with the older of its two CAs",
             "let the new one sign first: rescue-kit ca rotate sign --from DIR; to abandon the rotation: rescue-kit rollback",
         )
+    }
+
+    /// Whether the directory of an unfinished rotation has issuers that the phase trust did not get. They could lead to the former CA.
+    fn has_other_issuers(&self, new: &Successor) -> bool {
+        let is_other = |cert: &Cert| !self.authority.given.contains(&Digest::of(&cert.der));
+        let is_former = |cert: &Cert| self.authority.old_key == Some(cert.key_digest());
+        let is_known = self.authority.new_key.is_some() && !self.authority.given.is_empty();
+        let mut issuers = new.chain[1..].iter();
+        issuers.any(|cert| is_former(cert) || is_known && is_other(cert))
     }
 
     /// The certificate that stays for one in the directory of `drop`. Anybody can put a public key into a certificate of his own, so
