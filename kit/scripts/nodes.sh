@@ -91,11 +91,13 @@ fetch_audits() {
 		done
 }
 
-# In a directory such as /var/tmp, another user could exchange the program before root runs it.
+# In a directory such as /var/tmp, another user could exchange the program before root runs it. Group 50 is Debian's `staff`, which owned
+# /usr/local; `+` is an ACL.
 install='ours() {
 	case $1 in / | .) return ;; esac
 	ours "$(dirname "$1")" && [ "$(find "$1" -maxdepth 0 \( -user 0 -o -user "$(id -u)" \) \
-		\( -type l -o -perm -1000 -o ! -perm -0002 \( -group 0 -o ! -perm -0020 \) \))" ]
+		\( -type l -o -perm -1000 -o ! -perm -0002 \( -group 0 -o -group 50 -o ! -perm -0020 \) \))" ] &&
+		case $(ls -ld "$1") in [!l]????w????+*) false ;; esac
 }
 above=$(dirname "$0")
 ours "$above" && real=$(cd "$above" && pwd -P) && ours "$real" && [ ! -k "$real" ] ||

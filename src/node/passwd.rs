@@ -35,6 +35,20 @@ pub fn accounts(text: &[u8]) -> Vec<Account> {
     text.lines().filter_map(account).collect()
 }
 
+/// Whether a user is the only member of his primary group (`group(5)`). For one of a directory service, only equal numbers suggest it.
+pub fn is_alone(passwd: &[u8], group: &[u8], (uid, gid): (u32, u32)) -> bool {
+    let mut users = accounts(passwd);
+    users.retain(|one| one.gid == gid);
+    let is_own = |name: &str| name.is_empty() || users.iter().any(|one| one.name == name);
+    let has_others = |line: &str| match line.split(':').collect::<Vec<_>>()[..] {
+        [_, _, number, members] => number.parse() == Ok(gid) && !members.split(',').all(is_own),
+        _ => false,
+    };
+    (gid == uid || gid >= FIRST_USER && !users.is_empty())
+        && users.iter().all(|one| one.uid == uid)
+        && !String::from_utf8_lossy(group).lines().any(has_others)
+}
+
 /// The number of a user, who may have no home.
 pub fn uid(text: &[u8], name: &str) -> Option<u32> {
     let text = String::from_utf8_lossy(text);
@@ -59,5 +73,14 @@ mod tests {
             .collect();
         let want = [("root", "/root"), ("jane", "/home/jane")];
         assert_eq!(homes, want.map(|(n, h)| (n.to_owned(), PathBuf::from(h))));
+    }
+
+    #[test]
+    fn a_group_is_a_users_own_only_without_other_members() {
+        let passwd = b"a:x:1500:1501::/home/a:\nb:x:1600:2000::/home/b:\nc:x:1700:3000::/home/c:\nd:x:1800:3000::/home/d:";
+        let group = b"a:x:1501:a\nteam:x:2000:a";
+        let is = |own| is_alone(passwd, group, own);
+        assert!(is((1500, 1501)) && is((9000, 9000)));
+        assert!(!is((1600, 2000)) && !is((1700, 3000)) && !is((9000, 9001)));
     }
 }

@@ -532,7 +532,7 @@ fn a_link_of_an_account_does_not_pass_a_directory_that_is_closed_to_it() {
 fn a_backup_has_no_file_that_is_reached_through_a_process() {
     let node = Node::real("p256", "expired");
     let script = r#"mkdir -p proc ".$PWD"; mount -t proc none proc; echo 'a: b' >".$PWD/x.conf"
-        echo "KUBELET_KUBEADM_ARGS=--config-dir=/proc/self/cwd" >var/lib/kubelet/kubeadm-flags.env
+        echo "KUBELET_KUBEADM_ARGS=--config-dir=/proc/$$/cwd" >var/lib/kubelet/kubeadm-flags.env
         "$0" --root . backup create 2>&1; ! tar -tf var/lib/rescue-kit/backups/* | grep x.conf"#;
     other(
         "unshare",

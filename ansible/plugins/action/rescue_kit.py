@@ -64,11 +64,13 @@ OTHER_PROGRAM = 90
 COMPARE = "[ ! -L {path} ] && ours {path} && echo {digest}'  '{path} | sha256sum -c >/dev/null 2>&1 || {{ cat >/dev/null; exit {status}; }}; "
 # And with this one if another user could exchange the program before root runs it.
 OPEN_DIRECTORY = 91
+# Group 50 is Debian's `staff`, which owned /usr/local; `+` is an ACL.
 CHECK_DIRECTORY = r"""
 ours() {{
     case $1 in / | .) return ;; esac
     ours "$(dirname "$1")" && [ "$(find "$1" -maxdepth 0 \( -user 0 -o -user "$(id -u)" \) \
-        \( -type l -o -perm -1000 -o ! -perm -0002 \( -group 0 -o ! -perm -0020 \) \))" ]
+        \( -type l -o -perm -1000 -o ! -perm -0002 \( -group 0 -o -group 50 -o ! -perm -0020 \) \))" ] &&
+        case $(ls -ld "$1") in [!l]????w????+*) false ;; esac
 }}
 (umask 022; mkdir -p {parent}) 2>/dev/null
 ours {parent} && real=$(cd {parent} && pwd -P) && ours "$real" && [ ! -k "$real" ] || {{ cat >/dev/null; exit {status}; }}

@@ -220,8 +220,13 @@ fn install(
         ));
     }
     if !answers.of_former_ca.is_empty() {
+        let (which, unless) = if answers.is_uncertain {
+            ("older", "unless that is the new one, ")
+        } else {
+            ("former", "")
+        };
         let why = format!(
-            "the former CA of a rotation signed {}; before the phase drop, have the new one sign: rescue-kit csr generate --all --out DIR",
+            "the {which} CA of a rotation signed {}; {unless}before the phase drop, have the new one sign: rescue-kit csr generate --all --out DIR",
             answers.of_former_ca.join(", ")
         );
         stderr(&labelled("warning:", "warning:", &why));

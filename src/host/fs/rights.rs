@@ -142,15 +142,15 @@ impl Rights {
 /// Whether a file has root's group, or one that only its owner is in. Many users have such a group, which may write to all their files.
 fn has_own_group(stat: &Stat) -> bool {
     static IS_ALONE: LazyLock<bool> = LazyLock::new(|| {
-        let accounts = passwd::accounts(&std::fs::read("/etc/passwd").unwrap_or_default());
-        let of_group = accounts.iter().filter(|one| one.gid == getgid().as_raw());
-        of_group.map(|one| one.uid).eq([getuid().as_raw()])
+        let read = |path| std::fs::read(path).unwrap_or_default();
+        let own = (getuid().as_raw(), getgid().as_raw());
+        passwd::is_alone(&read("/etc/passwd"), &read("/etc/group"), own)
     });
-    let (uid, gid) = (stat.st_uid, stat.st_gid);
-    if uid == 0 || uid != getuid().as_raw() {
-        return gid == 0 || gid == uid;
+    match (stat.st_uid, stat.st_gid) {
+        (_, 0) => true,
+        (uid, gid) if uid != 0 && uid == getuid().as_raw() => gid == getgid().as_raw() && *IS_ALONE,
+        (uid, gid) => gid == uid,
     }
-    gid == 0 || gid == getgid().as_raw() && (gid == uid || gid >= FIRST_USER && *IS_ALONE)
 }
 
 /// Whether this thread has the rights of a user instead of root's.

@@ -18,7 +18,7 @@ use rustix::process::geteuid;
 
 use super::descriptor::file_type;
 use super::retry;
-use super::rights::is_of_process;
+use super::rights::{acts_for_user, is_of_process};
 
 /// The error for a link of another user that leads out of his directories.
 pub(super) const ESCAPES: Errno = Errno::XDEV;
@@ -86,7 +86,7 @@ pub(super) fn confined(
 ) -> Result<OwnedFd, Errno> {
     // A user owns the directories of his processes, and can make their files and links seem to be root's.
     let mut is_by_process = false;
-    let parents = descend(root, path, |file, stat| {
+    let parents = descend(root, path, !owners.is_empty(), |file, stat| {
         is_by_process |= !owners.is_empty() && is_of_process(file);
         if file_type(stat) == FileType::Symlink {
             owners.extend(other_owner(stat));
@@ -123,7 +123,7 @@ pub(super) fn walk_with(
     path: &Path,
     pass: impl FnMut(BorrowedFd<'_>, &Stat),
 ) -> Result<(OwnedFd, PathBuf), Errno> {
-    let parents = descend(root, path, pass)?;
+    let parents = descend(root, path, false, pass)?;
     let names = parents.inside.iter().map(|(name, _)| name);
     Ok((
         parents.open()?,
@@ -131,9 +131,11 @@ pub(super) fn walk_with(
     ))
 }
 
+/// `is_led` says that the path is the target of a user's link.
 fn descend<'a>(
     root: BorrowedFd<'a>,
     path: &Path,
+    mut is_led: bool,
     mut pass: impl FnMut(BorrowedFd<'_>, &Stat),
 ) -> Result<Parents<'a>, Errno> {
     let mut parents = Parents {
@@ -156,11 +158,15 @@ fn descend<'a>(
             }
             continue;
         }
-        if is_other_process(parents.here(), &name) {
+        if is_process(parents.here(), &name) && (is_led || acts_for_user()) {
             // As the kernel says for the magic links there.
             return Err(Errno::LOOP);
         }
-        let Some(target) = parents.enter(name, &mut pass)? else {
+        let mut note = |file: BorrowedFd<'_>, stat: &Stat| {
+            is_led |= file_type(stat) == FileType::Symlink && other_owner(stat).is_some();
+            pass(file, stat);
+        };
+        let Some(target) = parents.enter(name, &mut note)? else {
             continue;
         };
         links += 1;
@@ -177,11 +183,9 @@ fn descend<'a>(
     Ok(parents)
 }
 
-/// Whether a name is that of another process in `/proc`. Its user can keep a lock for which each lookup in that directory waits.
-fn is_other_process(directory: BorrowedFd<'_>, name: &OsStr) -> bool {
-    is_number(name)
-        && is_of_process(directory)
-        && read_link(directory, OsStr::new("self")).is_ok_and(|own| own != name)
+/// Whether a name is that of a process in `/proc`. Its user can keep a lock for which each lookup in that directory waits.
+fn is_process(directory: BorrowedFd<'_>, name: &OsStr) -> bool {
+    is_number(name) && is_of_process(directory)
 }
 
 fn is_number(name: &OsStr) -> bool {
@@ -250,7 +254,7 @@ impl Parents<'_> {
 
 fn by_kernel(root: BorrowedFd<'_>, path: &Path, kind: OFlags) -> Result<OwnedFd, Errno> {
     // It may be that of a process, which only `descend` can tell.
-    if path.iter().any(is_number) {
+    if path.iter().any(is_number) && acts_for_user() {
         return Err(Errno::AGAIN);
     }
     rustix::fs::openat2(
@@ -276,6 +280,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+    use crate::host::fs::Rights;
 
     fn tree() -> (tempfile::TempDir, OwnedFd) {
         let root = tempfile::tempdir().unwrap();
@@ -332,15 +337,19 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_looked_up_in_the_directory_of_another_process() {
+    fn no_user_leads_into_the_directory_of_a_process() {
         let root = rustix::fs::open("/", HANDLE, Mode::empty()).unwrap();
-        let parent = format!("/proc/{}/fd", std::os::unix::process::parent_id());
+        let process = PathBuf::from(format!("/proc/{}", std::os::unix::process::parent_id()));
+        let home = tempfile::tempdir().unwrap();
+        let link = home.path().join("link");
+        symlink(&process, &link).unwrap();
+        std::os::unix::fs::lchown(&link, Some(1000), None).unwrap();
+        assert_eq!(walk(root.as_fd(), &link).err(), Some(Errno::LOOP));
         for resolver in [Resolver::Kernel, Resolver::Steps] {
-            let open = |path: &str| resolver.directory(root.as_fd(), Path::new(path)).err();
-            assert_eq!(
-                [open(&parent), open("/proc/self/fd")],
-                [Some(Errno::LOOP), None]
-            );
+            let open = || resolver.directory(root.as_fd(), &process).err();
+            // Root reads the flags and the mounts of processes there.
+            assert_eq!(open(), None);
+            assert_eq!(Rights::ANYBODY.act(open).unwrap(), Some(Errno::LOOP));
         }
     }
 

@@ -33,6 +33,8 @@ pub struct Answers {
     pub waiting: Vec<String>,
     /// The ids whose certificates the former CA of a rotation has signed.
     pub of_former_ca: Vec<String>,
+    /// Whether only the dates say which CA is the former one.
+    pub is_uncertain: bool,
 }
 
 /// A signed certificate with its request.
@@ -111,7 +113,9 @@ pub fn answers(
         let of_former_ca = certs
             .iter()
             .filter(|(id, given)| is_of_former_ca(id, given, &inventory));
+        let mut cas = inventory.authorities.iter().filter_map(Generations::of);
         Ok(Answers {
+            is_uncertain: cas.any(|cas| cas.is_uncertain()),
             of_former_ca: of_former_ca.map(|(id, _)| id.clone()).collect(),
             given: certs,
             waiting,
