@@ -131,11 +131,11 @@ pub(super) fn walk_with(
     ))
 }
 
-/// `is_led` says that the path is the target of a user's link.
+/// `is_by_user` says that the path is the target of a user's link.
 fn descend<'a>(
     root: BorrowedFd<'a>,
     path: &Path,
-    mut is_led: bool,
+    mut is_by_user: bool,
     mut pass: impl FnMut(BorrowedFd<'_>, &Stat),
 ) -> Result<Parents<'a>, Errno> {
     let mut parents = Parents {
@@ -158,12 +158,12 @@ fn descend<'a>(
             }
             continue;
         }
-        if is_process(parents.here(), &name) && (is_led || acts_for_user()) {
+        if is_process(parents.here(), &name) && (is_by_user || acts_for_user()) {
             // As the kernel says for the magic links there.
             return Err(Errno::LOOP);
         }
         let mut note = |file: BorrowedFd<'_>, stat: &Stat| {
-            is_led |= file_type(stat) == FileType::Symlink && other_owner(stat).is_some();
+            is_by_user |= file_type(stat) == FileType::Symlink && other_owner(stat).is_some();
             pass(file, stat);
         };
         let Some(target) = parents.enter(name, &mut note)? else {
