@@ -48,29 +48,49 @@ pub(super) fn read_bounded(
 /// a socket, returns a handle that tells its type and cannot be read.
 ///
 /// Opening a device can do something, such as start a watchdog. The owner of a FIFO can keep its lock in the kernel, for which `open` waits
-/// despite `O_NONBLOCK` and SIGKILL. He can exchange the name at any time, so the file is opened through the handle that showed its type.
+/// despite `O_NONBLOCK` and SIGKILL. Where he can exchange the name, the file is opened through the handle that showed its type.
 pub(super) fn open_noatime(
     directory: BorrowedFd<'_>,
     name: &OsStr,
     more: OFlags,
 ) -> Result<OwnedFd, Errno> {
-    let look = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC | more;
-    let handle = retry(|| rustix::fs::openat(directory, name, look, Mode::empty()))?;
+    let by_name = |flags| {
+        let flags = flags | more | OFlags::NOFOLLOW;
+        rustix::fs::openat(directory, name, flags, Mode::empty())
+    };
+    if more.contains(OFlags::DIRECTORY) || stays_regular(directory, name)? {
+        return open_by(by_name);
+    }
+    let handle = retry(|| by_name(OFlags::PATH | OFlags::CLOEXEC))?;
     match file_type(&rustix::fs::fstat(&handle)?) {
         FileType::RegularFile | FileType::Directory => {},
         FileType::Symlink => return Err(Errno::LOOP),
         FileType::BlockDevice | FileType::CharacterDevice => return Err(Errno::NXIO),
         _ => return Ok(handle),
     }
-    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC | OFlags::NOCTTY | more;
     let again = format!("/proc/self/fd/{}", handle.as_raw_fd());
-    let open = |flags| match rustix::fs::open(&again, flags, Mode::empty()) {
-        // A rescue system may lack /proc, or have it with `nosymfollow`.
-        Err(Errno::NOENT | Errno::LOOP) => {
-            rustix::fs::openat(directory, name, flags | OFlags::NOFOLLOW, Mode::empty())
+    open_by(
+        |flags| match rustix::fs::open(&again, flags, Mode::empty()) {
+            // A rescue system may lack /proc, or have it with `nosymfollow`.
+            Err(Errno::NOENT | Errno::LOOP) => by_name(flags),
+            other => other,
         },
-        other => other,
-    };
+    )
+}
+
+/// Whether a name is that of a regular file, and only root can exchange it. The way through `/proc` is slower.
+fn stays_regular(directory: BorrowedFd<'_>, name: &OsStr) -> Result<bool, Errno> {
+    let above = rustix::fs::fstat(directory)?;
+    // The bits of the group also stand for all that an ACL allows.
+    if above.st_uid != 0 || above.st_mode & 0o022 != 0 {
+        return Ok(false);
+    }
+    let stat = retry(|| rustix::fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW))?;
+    Ok(file_type(&stat) == FileType::RegularFile)
+}
+
+fn open_by(open: impl Fn(OFlags) -> Result<OwnedFd, Errno>) -> Result<OwnedFd, Errno> {
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC | OFlags::NOCTTY;
     let file = match retry(|| open(flags | OFlags::NOATIME)) {
         // Only the owner and root may use `O_NOATIME`.
         Err(Errno::PERM) => retry(|| open(flags)),
