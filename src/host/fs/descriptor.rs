@@ -48,17 +48,14 @@ pub(super) fn read_bounded(
 /// a socket, returns a handle that tells its type and cannot be read.
 ///
 /// Opening a device can do something, such as start a watchdog. The owner of a FIFO can keep its lock in the kernel, for which `open` waits
-/// despite `O_NONBLOCK` and SIGKILL. Where he can exchange the name, the file is opened through the handle that showed its type.
+/// despite `O_NONBLOCK` and SIGKILL. He can exchange the name at any time, so the file is opened through the handle that showed its type.
 pub(super) fn open_noatime(
     directory: BorrowedFd<'_>,
     name: &OsStr,
     more: OFlags,
 ) -> Result<OwnedFd, Errno> {
-    let by_name = |flags| {
-        let flags = flags | more | OFlags::NOFOLLOW;
-        rustix::fs::openat(directory, name, flags, Mode::empty())
-    };
-    if more.contains(OFlags::DIRECTORY) || stays_regular(directory, name)? {
+    let by_name = |flags| open_name(directory, name, flags | more);
+    if more.contains(OFlags::DIRECTORY) {
         return open_by(by_name);
     }
     let handle = retry(|| by_name(OFlags::PATH | OFlags::CLOEXEC))?;
@@ -78,15 +75,18 @@ pub(super) fn open_noatime(
     )
 }
 
-/// Whether a name is that of a regular file, and only root can exchange it. The way through `/proc` is slower.
-fn stays_regular(directory: BorrowedFd<'_>, name: &OsStr) -> Result<bool, Errno> {
+/// As [`open_noatime`], for a name that `stat` has shown to be a regular file's. Faster if only root can exchange it.
+pub(super) fn open_regular(directory: BorrowedFd<'_>, name: &OsStr) -> Result<OwnedFd, Errno> {
     let above = rustix::fs::fstat(directory)?;
     // The bits of the group also stand for all that an ACL allows.
     if above.st_uid != 0 || above.st_mode & 0o022 != 0 {
-        return Ok(false);
+        return open_noatime(directory, name, OFlags::empty());
     }
-    let stat = retry(|| rustix::fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW))?;
-    Ok(file_type(&stat) == FileType::RegularFile)
+    open_by(|flags| open_name(directory, name, flags))
+}
+
+fn open_name(directory: BorrowedFd<'_>, name: &OsStr, flags: OFlags) -> Result<OwnedFd, Errno> {
+    rustix::fs::openat(directory, name, flags | OFlags::NOFOLLOW, Mode::empty())
 }
 
 fn open_by(open: impl Fn(OFlags) -> Result<OwnedFd, Errno>) -> Result<OwnedFd, Errno> {

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 
 use super::attributes;
 use super::descriptor::{
-    file_type, label_of, label_of_link, meta, open_noatime, read_bounded, size,
+    file_type, label_of, label_of_link, meta, open_noatime, open_regular, read_bounded, size,
 };
 use super::walk::{self, ESCAPES, read_link};
 use super::{StoreError, failed};
@@ -51,7 +51,7 @@ pub(super) fn read(entry: &DirEntry, limit: u64) -> Result<Observed<(Version, Bl
 }
 
 fn read_file(entry: &DirEntry, limit: u64) -> Result<Observed<(Version, Blob)>, Errno> {
-    let file = open_noatime(entry.directory.as_fd(), &entry.name, OFlags::empty())?;
+    let file = open_regular(entry.directory.as_fd(), &entry.name)?;
     let stat = rustix::fs::fstat(&file)?;
     if file_type(&stat) != FileType::RegularFile {
         return Ok(Observed::Unknown(describe(file_type(&stat)).to_owned()));
