@@ -23,7 +23,7 @@ pub(super) fn handover(context: &Context, arguments: &Handover) -> Result<Exit, 
     };
     let target = context.target()?;
     if arguments.out.is_some() && target.disk.is_live() {
-        // The units start it as root, also after a cleaning of `/tmp`, when any user can make its name there.
+        // The units start it as root. Once `/tmp` has been cleaned, any user can create a file with its path there.
         let binary = Path::new(&settings.binary);
         target.disk.refuse_others(binary)?;
         let real = target.disk.real_path(binary)?.unwrap_or_default();

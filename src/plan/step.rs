@@ -292,7 +292,7 @@ pub struct Converge {
 pub struct NamedRequest<'a> {
     pub uid: &'a str,
     pub node: &'a str,
-    /// With that of the node.
+    /// The names that the request may have, including the node's.
     pub names: Vec<San>,
 }
 

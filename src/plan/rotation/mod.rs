@@ -193,7 +193,7 @@ pub(super) fn still_valid<'a>(
     })
 }
 
-/// The API server checks a client's certificate when a request begins, and a watch can last for a year.
+/// The API server checks a client's certificate only when a request begins, and the client chooses how long its watch lasts.
 pub(super) fn open_watches(
     keys: &[KeyChange],
     inventory: &Inventory,
@@ -283,8 +283,7 @@ impl OnNode<'_> {
         )?);
         replacements.extend(self.anchors(&chain, "trusts both CAs"));
         let mut change = self.done(replacements, chain);
-        let given = successor.chain.iter().map(|cert| Digest::of(&cert.der));
-        change.keys.given = given.collect();
+        change.keys.given = successor.chain.iter().map(Cert::sha256).collect();
         Ok(change)
     }
 
@@ -300,7 +299,7 @@ impl OnNode<'_> {
             let text = format!("cannot be replaced by a file with a certificate that {flaw}");
             return refuse(text, "get that file again from its issuer");
         }
-        // The bits of a key say whether it is new, so they must not come in another wrapping.
+        // `key_digest` leaves out the algorithm, so a known key with another algorithm would be added although it does not count as new.
         let is_disguised = |cert: &Cert| {
             let is_like =
                 |own: &Cert| own.key_digest() == cert.key_digest() && own.spki != cert.spki;
@@ -533,7 +532,7 @@ impl OnNode<'_> {
 
     /// Whether the directory of an unfinished rotation has issuers that the phase trust did not get. They could lead to the former CA.
     fn has_other_issuers(&self, new: &Successor) -> bool {
-        let is_other = |cert: &Cert| !self.authority.given.contains(&Digest::of(&cert.der));
+        let is_other = |cert: &Cert| !self.authority.given.contains(&cert.sha256());
         let is_former = |cert: &Cert| self.authority.old_key == Some(cert.key_digest());
         let is_known = self.authority.new_key.is_some() && !self.authority.given.is_empty();
         let mut issuers = new.chain[1..].iter();
@@ -545,7 +544,7 @@ impl OnNode<'_> {
     fn genuine<'s>(&'s self, cert: &'s Cert) -> Option<&'s Cert> {
         let Generations { signing, other, .. } = &self.generations;
         let held = || signing.iter().chain(other).copied();
-        let was_given = self.authority.given.contains(&Digest::of(&cert.der))
+        let was_given = self.authority.given.contains(&cert.sha256())
             && held().any(|own| own.spki == cert.spki);
         let own = held().find(|own| {
             anchor::succeeds(own, cert) && (!was_given || own.not_after > cert.not_after)
