@@ -37,6 +37,8 @@ pub(super) fn defaults(text: &str) -> Result<clap::Command, String> {
     let table: toml::Table =
         toml::from_str(text).map_err(|error| format!("is not TOML: {}", error.message()))?;
     let mut command = examples::command();
+    // Defines the flags of all commands.
+    command.build();
     let known = flags(&command);
     for (key, value) in table {
         let flag = key.replace('_', "-");
@@ -89,24 +91,13 @@ fn flags(command: &clap::Command) -> Vec<String> {
 }
 
 fn with_default(command: clap::Command, flag: &str, words: &[String]) -> clap::Command {
-    let ids: Vec<clap::Id> = command
-        .get_arguments()
-        .filter(|arg| arg.get_long() == Some(flag))
-        .map(|arg| arg.get_id().clone())
-        .collect();
-    let mut command = command;
-    for id in ids {
-        let words = words.to_vec();
-        command = command.mut_arg(id, |arg| arg.default_values(words));
-    }
-    let names: Vec<String> = command
-        .get_subcommands()
-        .map(|sub| sub.get_name().to_owned())
-        .collect();
-    for name in names {
-        command = command.mut_subcommand(name, |sub| with_default(sub, flag, words));
-    }
+    let set = |arg: clap::Arg| match arg.get_long() {
+        Some(long) if long == flag => arg.default_values(words.to_vec()),
+        _ => arg,
+    };
     command
+        .mut_args(set)
+        .mut_subcommands(|sub| with_default(sub, flag, words))
 }
 
 fn values(value: toml::Value) -> Option<Vec<String>> {

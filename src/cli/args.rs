@@ -1,5 +1,8 @@
 //! Defines the command line. The texts of `--help`, the completions, the man pages and the keys of answers files are made from
 //! this definition.
+//!
+//! With `defer`, clap defines only the flags of the command that runs; all of them took a tenth of the time of `inspect`. A doc comment on a
+//! struct of flags would then replace the help text of its command. `ca` and `sa` are not deferred, so that examples find their phases.
 
 use std::path::PathBuf;
 
@@ -166,6 +169,7 @@ pub enum ProgressForm {
 }
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Command {
     /// Show every problem of the node, root cause first
     Inspect {
@@ -410,7 +414,7 @@ pub enum KeyChoice {
     Reuse,
 }
 
-/// What speaks for a file that this node did not make.
+// What speaks for a file that this node did not make.
 #[derive(Args, Clone, Debug, Default)]
 pub struct ApprovalArgs {
     /// Digest of the file, as printed when it was made; not needed for a file that this node made
@@ -434,7 +438,7 @@ pub struct Keeping {
     pub sign_key: Option<PathBuf>,
 }
 
-/// What is copied, and who can read it.
+// What is copied, and who can read it.
 #[derive(Args, Clone, Debug, Default)]
 pub struct CopyArgs {
     /// Encrypt what leaves the node: a public key of age or SSH, a file with such keys, or `passphrase`
@@ -449,6 +453,7 @@ pub struct CopyArgs {
 }
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Runs {
     /// List all runs
     List,
@@ -500,6 +505,7 @@ pub enum CaCommand {
 }
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum CaRotate {
     /// Create the new CAs, once, in a directory to copy to every node: ID.crt, and ID.key for control planes only
     Begin(CaBegin),
@@ -561,6 +567,7 @@ pub enum SaCommand {
 }
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum SaRotate {
     /// Create the new key pair, once, in a directory to copy to every control plane: sa.pub, sa.key
     Begin {
@@ -612,6 +619,7 @@ pub struct CaBundle {
 }
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum BackupCommand {
     /// Create a backup and verify it
     Create {
@@ -659,6 +667,7 @@ fn digest(text: &str) -> Result<Digest, &'static str> {
 }
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Csr {
     /// On the node: write a request for each due certificate to a folder; the keys stay on the node
     Generate {
@@ -784,6 +793,7 @@ pub struct Sign {
 }
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Audit {
     /// Show what a run did
     Show {
@@ -830,6 +840,7 @@ pub enum LedgerFormat {
 }
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum KubeconfigCommand {
     /// Show user, groups, expiry and server of every kubeconfig, and whether the API server accepts it
     List {
@@ -979,6 +990,7 @@ pub enum HandoverPart {
 }
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum ProfileCommand {
     /// List the built-in profiles
     List,
@@ -996,7 +1008,6 @@ pub enum ProfileCommand {
     },
 }
 
-/// The rehearsal.
 #[derive(Args, Debug)]
 pub struct Drill {
     /// What is broken
@@ -1020,6 +1031,7 @@ pub struct Drill {
 }
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Kit {
     /// Write binary, manual, runbook, profiles, templates, scripts, Ansible collection, checksums and signature to a directory
     Build(KitBuild),
