@@ -13,11 +13,10 @@ pub use live::Depth;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use crate::host::fs::StoreError;
 use crate::host::fs::disk::Disk;
-use crate::host::{parallel, systemd};
+use crate::host::systemd;
 use crate::node::facts::{CHANGEABLE, Facts};
 use crate::node::inventory::{
     AuthorityState, CredentialState, Inventory, KeyFacts, KeyPairState, KubeconfigState, Node,
@@ -147,15 +146,13 @@ pub fn observe(
         credential.flaw = flaw(&reader, credential, profile);
     }
     share_names(&reader, writers.owner, &mut credentials)?;
-    let (key_pairs, id, found) = verify_beside(&mut credentials, &authorities, || {
-        let key_pairs = key_pairs(&reader, profile, &facts)?;
-        let id = identity(&reader, &facts, &authorities)?;
-        let found = look
-            .search
-            .then(|| found::search(&reader, profile, &reader.paths()));
-        Ok::<_, StoreError>((key_pairs, id, found.transpose()?.unwrap_or_default()))
-    })?;
+    let key_pairs = key_pairs(&reader, profile, &facts)?;
+    let id = identity(&reader, &facts, &authorities)?;
+    let search = || found::search(&reader, profile, &reader.paths());
+    let found = look.search.then(search).transpose()?.unwrap_or_default();
     for credential in &mut credentials {
+        (credential.signed, credential.anchor) =
+            signed(credential, &credential.signer, &authorities);
         if let Some(ca) = authorities.iter().find(|ca| ca.id == credential.signer) {
             let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
             credential.may_be_planted = writers.may_be_planted(credential, ca, key_owner);
@@ -169,17 +166,8 @@ pub fn observe(
     }
     let name = facts.first("fact:node-name").cloned();
     let known = reader.paths();
-    let changeable = writers.changeable(&reader, &known, &facts).into_iter();
-    for (config, file) in changeable
-        .chain(look.changeable.clone())
-        .collect::<BTreeMap<_, _>>()
-    {
-        facts.add(
-            CHANGEABLE,
-            config.display().to_string(),
-            file.display().to_string(),
-        );
-    }
+    let changeable = writers.changeable(&reader, &known, &facts);
+    add_changeable(changeable.iter().chain(&look.changeable), &mut facts);
     if !disk.is_live() {
         inputs::missing(&reader, &profile.anchor, &known, &mut facts)?;
         inputs::other_cas(&reader, &authorities, &credentials, &mut facts)?;
@@ -214,6 +202,14 @@ pub fn observe(
         inventory.live = Some(live::look(disk, profile, &inventory, look.depth));
     }
     Ok(inventory)
+}
+
+/// Adds one fact for each configuration file of another account, with a file that it names.
+fn add_changeable<'a>(all: impl Iterator<Item = &'a (PathBuf, PathBuf)>, facts: &mut Facts) {
+    for (config, file) in all.cloned().collect::<BTreeMap<_, _>>() {
+        let [config, file] = [config, file].map(|path| path.display().to_string());
+        facts.add(CHANGEABLE, config, file);
+    }
 }
 
 fn authorities(
@@ -763,12 +759,8 @@ fn wanted(names: &mut Vec<WantedName>, value: &str, why: &str) {
 /// Names the CA of a credential that flags name: one of this node, or else the issuer, which has to renew it.
 fn find_signer(credential: &mut CredentialState, authorities: &[AuthorityState], writers: Writers) {
     let own = authorities.iter().find(|authority| {
-        let tried = CredentialState {
-            signer: authority.id.clone(),
-            ..credential.clone()
-        };
         let key = authority.key.present().map(|key| key.public);
-        let (_, anchor) = signed(&tried, authorities);
+        let (_, anchor) = signed(credential, &authority.id, authorities);
         anchor.is_some()
             && (anchor == key || writers.decides(&authority.cert_path, credential.path()))
     });
@@ -783,36 +775,14 @@ fn find_signer(credential: &mut CredentialState, authorities: &[AuthorityState],
     };
 }
 
-/// Verifies the signatures on a second core while `other` runs, and then on both: they take a third of a look at files.
-fn verify_beside<T>(
-    credentials: &mut [CredentialState],
-    authorities: &[AuthorityState],
-    other: impl FnOnce() -> T,
-) -> T {
-    let left = Mutex::new(credentials.iter_mut());
-    let next = || left.lock().unwrap_or_else(PoisonError::into_inner).next();
-    let verify = || {
-        while let Some(credential) = next() {
-            (credential.signed, credential.anchor) = signed(credential, authorities);
-        }
-    };
-    let first = || {
-        let done = other();
-        verify();
-        done
-    };
-    parallel::both(first, verify).0
-}
-
 /// Whether the CA issued the leaf, directly or through the intermediates in the leaf's file, and the digest of the CA's
 /// public key. Names are compared byte for byte, as Go does, and signatures are verified.
 fn signed(
     credential: &CredentialState,
+    signer: &str,
     authorities: &[AuthorityState],
 ) -> (Observed<bool>, Option<Digest>) {
-    let authority = authorities
-        .iter()
-        .find(|authority| authority.id == credential.signer);
+    let authority = authorities.iter().find(|authority| authority.id == signer);
     let Some([leaf, others @ ..]) = credential.chain.present().map(Vec::as_slice) else {
         return (Observed::Absent, None);
     };

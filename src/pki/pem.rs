@@ -73,6 +73,9 @@ pub fn blocks(text: &[u8]) -> Result<Vec<Block>, PemError> {
 /// Whether Go reads every block that [`blocks`] finds: each mark must be a line of its own, without anything before it (`encoding/pem`,
 /// `Decode`), and the label of a certificate must be `CERTIFICATE`. It ignores CA certificates with headers (`CertPool`).
 pub fn is_read_by_go(text: &[u8]) -> bool {
+    if str::from_utf8(text).is_ok_and(|text| !text.contains("-----")) {
+        return true;
+    }
     let has = |line: &[u8], part: &[u8]| line.windows(part.len()).any(|window| window == part);
     let begins = |line: &&[u8]| {
         line.contains(&b'-') && (has(line, b"-----BEGIN ") || has(line, b"-----END "))
@@ -164,7 +167,7 @@ fn plain<'a>(
             out.extend_from_slice(line);
             return Ok(out);
         }
-        if line.windows(5).any(|dashes| dashes == b"-----") {
+        if line.contains(&b'-') && line.windows(5).any(|dashes| dashes == b"-----") {
             break;
         }
         if line.is_empty() {
