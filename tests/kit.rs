@@ -149,6 +149,7 @@ fn the_commands_in_contents_txt_work_with_the_files_of_the_kit() {
         "runbook/ca.txt",
         "runbook/errors.txt",
         "scripts/nodes.sh",
+        "scripts/ours.sh",
         "signer.pub",
         "templates/ca.json",
         "templates/server.json",

@@ -91,16 +91,9 @@ fetch_audits() {
 		done
 }
 
-# In a directory such as /var/tmp, another user could exchange the program before root runs it. Group 50 is Debian's `staff`, which owned
-# /usr/local; `+` is an ACL.
-install='ours() {
-	case $1 in / | .) return ;; esac
-	ours "$(dirname "$1")" && [ "$(find "$1" -maxdepth 0 \( -user 0 -o -user "$(id -u)" \) \
-		\( -type l -o -perm -1000 -o ! -perm -0002 \( -group 0 -o -group 50 -o ! -perm -0020 \) \))" ] &&
-		case $(ls -ld "$1") in [!l]????w????+*) false ;; esac
-}
+install=$(cat "$kit/scripts/ours.sh")'
 above=$(dirname "$0")
-ours "$above" && real=$(cd "$above" && pwd -P) && ours "$real" && [ ! -k "$real" ] ||
+closed "$above" ||
 	{ echo "$above is missing, or another user could exchange $0; name another place: RESCUE_KIT_PATH" >&2; exit 5; }
 umask 022 && cat >"$0.new" && chmod 755 "$0.new" && mv "$0.new" "$0"'
 

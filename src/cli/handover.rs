@@ -25,11 +25,7 @@ pub(super) fn handover(context: &Context, arguments: &Handover) -> Result<Exit, 
     if arguments.out.is_some() && target.disk.is_live() {
         // The units start it as root. Once `/tmp` has been cleaned, any user can create a file with its path there.
         let binary = Path::new(&settings.binary);
-        target.disk.refuse_others(binary)?;
-        let real = target.disk.real_path(binary)?.unwrap_or_default();
-        for directory in binary.ancestors().skip(1).chain(real.ancestors().skip(1)) {
-            target.disk.refuse_others_in(directory)?;
-        }
+        target.disk.refuse_others_along(binary)?;
         config::refuse_foreign_place(binary)?;
     }
     let (inventory, cluster) = look(&target)?;

@@ -2,6 +2,7 @@
 
 import base64
 import gzip
+import os
 import pathlib
 import subprocess
 import tarfile
@@ -103,6 +104,19 @@ class AnswersOfNodes(unittest.TestCase):
             lines = rescue_kit.ActionModule.compare(action)
             for mode, status in [(0o755, rescue_kit.OTHER_PROGRAM), (0o1777, rescue_kit.OPEN_DIRECTORY)]:
                 pathlib.Path(directory).chmod(mode)
+                self.assertEqual(subprocess.run(["sh", "-c", lines], input=b"", capture_output=True, check=False).returncode, status)
+
+    def test_links_do_not_hide_who_can_exchange_the_program(self):
+        with tempfile.TemporaryDirectory() as directory:
+            top = pathlib.Path(directory)
+            for name in ["middle", "real"]:
+                (top / name).mkdir(0o755)
+            (top / "first").symlink_to("second/")
+            (top / "second").symlink_to(top / "middle/third")
+            (top / "middle/third").symlink_to("../real")
+            lines = rescue_kit.ActionModule.compare(mock.Mock(options={"binary": __file__, "path": top / "first/rescue-kit"}))
+            for owner, status in [(0, rescue_kit.OTHER_PROGRAM), (1000, rescue_kit.OPEN_DIRECTORY)]:
+                os.chown(top / "middle", owner, 0)
                 self.assertEqual(subprocess.run(["sh", "-c", lines], input=b"", capture_output=True, check=False).returncode, status)
 
     def test_a_program_that_others_can_change_is_replaced(self):

@@ -210,7 +210,7 @@ fn units_requests_and_kubeconfigs_of_management_clusters_are_not_shared_with_use
 #[test]
 fn units_start_no_program_below_a_directory_for_all() {
     let node = Node::real("p256", "fresh");
-    let script = r#"mount -t tmpfs -o mode=1777 none /mnt; mkdir /mnt/ours; touch /mnt/ours/program
+    let script = r#"mount -t tmpfs -o mode=1777 none /mnt; mkdir /mnt/ours; ln -s /bin/sh /mnt/ours/program
         mount -t tmpfs -o mode=755 none /opt; ln -s /mnt/ours/program /opt
         exec "$0" --profile kubeadm handover --out new --binary /opt/program"#;
     let words = ["--mount", "sh", "-euc", script, BINARY];

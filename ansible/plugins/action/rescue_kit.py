@@ -59,21 +59,15 @@ MOST_WARNINGS = 10
 MOST_SHOWN = 4000
 
 ON_NODE = pathlib.Path(__file__).with_name("on_node.sh")
+OURS = pathlib.Path(__file__).with_name("ours.sh")
 # The shell ends with this status if the node has another program. rescue-kit does not have this exit code.
 OTHER_PROGRAM = 90
 COMPARE = "[ ! -L {path} ] && ours {path} && echo {digest}'  '{path} | sha256sum -c >/dev/null 2>&1 || {{ cat >/dev/null; exit {status}; }}; "
 # And with this one if another user could exchange the program before root runs it.
 OPEN_DIRECTORY = 91
-# Group 50 is Debian's `staff`, which owned /usr/local; `+` is an ACL.
-CHECK_DIRECTORY = r"""
-ours() {{
-    case $1 in / | .) return ;; esac
-    ours "$(dirname "$1")" && [ "$(find "$1" -maxdepth 0 \( -user 0 -o -user "$(id -u)" \) \
-        \( -type l -o -perm -1000 -o ! -perm -0002 \( -group 0 -o -group 50 -o ! -perm -0020 \) \))" ] &&
-        case $(ls -ld "$1") in [!l]????w????+*) false ;; esac
-}}
+CHECK_DIRECTORY = """
 (umask 022; mkdir -p {parent}) 2>/dev/null
-ours {parent} && real=$(cd {parent} && pwd -P) && ours "$real" && [ ! -k "$real" ] || {{ cat >/dev/null; exit {status}; }}
+closed {parent} || {{ cat >/dev/null; exit {status}; }}
 """
 UNPACK = "umask 077; dir=$(mktemp -d /run/rescue-kit.XXXXXX) && cd $dir && tar -xf - && exec sh ./on_node.sh "
 INSTALL = "umask 022; mkdir -p {parent} && cat >{path}.$$ && chmod 755 {path}.$$ && mv {path}.$$ {path}"
@@ -121,7 +115,7 @@ class ActionModule(ActionBase):
         if not self.options["binary"]:
             return ""
         file, path = pathlib.Path(self.options["binary"]), pathlib.PurePosixPath(self.options["path"])
-        check = CHECK_DIRECTORY.format(parent=shlex.quote(str(path.parent)), status=OPEN_DIRECTORY)
+        check = OURS.read_text() + CHECK_DIRECTORY.format(parent=shlex.quote(str(path.parent)), status=OPEN_DIRECTORY)
         try:
             return check + COMPARE.format(digest=digest_of(file), path=shlex.quote(str(path)), status=OTHER_PROGRAM)
         except OSError as error:

@@ -4,11 +4,11 @@
 //! would open files that are closed to him.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::sync::LazyLock;
 use std::thread;
 
-use rustix::fs::{FileType, Stat, major, minor};
+use rustix::fs::{AtFlags, FileType, Stat, fstat, major, minor, statat};
 use rustix::io::Errno;
 use rustix::process::{Gid, Uid, geteuid, getgid, getuid};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
@@ -211,13 +211,28 @@ impl Disk {
             .refuse_others(directory)
     }
 
+    /// As [`Disk::refuse_others`], and refuses a path that passes a directory in which others can add files, also by way of links.
+    pub fn refuse_others_along(&self, path: &Path) -> Result<(), StoreError> {
+        self.refuse_others(path)?;
+        let (trusted, mut rights) = (geteuid().as_raw(), Rights::Own);
+        let end = walk_with(self.handle(), path, |file, stat| {
+            if rights == Rights::Own {
+                rights = Rights::writer(file, stat, trusted);
+            }
+        });
+        match end {
+            Ok(_) | Err(Errno::NOENT | Errno::NOTDIR) => rights.refuse_others(path),
+            Err(error) => Err(failed!(Open, path)(error)),
+        }
+    }
+
     /// Refuses to let root work in a copied tree of another user. He can move files of root's into it, which he cannot read, and have
     /// them used, given to him or deleted.
     pub fn refuse_root_of_user(&self) -> Result<(), StoreError> {
         if self.is_live() || !geteuid().is_root() {
             return Ok(());
         }
-        let stat = rustix::fs::fstat(self.handle()).map_err(failed!(Open, self.root()))?;
+        let stat = fstat(self.handle()).map_err(failed!(Open, self.root()))?;
         let mut rights = Rights::writer(self.handle(), &stat, 0);
         // `cp -a` keeps the owners inside. On every node, these are root's.
         for inside in ["/etc", "/var/lib"].map(Path::new) {
@@ -264,7 +279,7 @@ impl Disk {
     /// The same for an absolute path, on which the user `trusted` may own directories. For one that is missing, who can make it.
     pub fn rights_to_add(&self, directory: &Path, trusted: u32) -> Result<Rights, StoreError> {
         check(directory)?;
-        if self.has_secrets() {
+        if self.has_secrets() || self.is_plainly_roots(directory) {
             return Ok(Rights::Own);
         }
         let mut rights = Rights::Own;
@@ -331,11 +346,30 @@ impl Disk {
         Ok(Rights::User { uid, gid })
     }
 
+    /// Whether each part of a path exists, is no link, and is closed to all but root. Nobody can change what lies behind such a part, so it
+    /// need not be opened, which would take three times as long.
+    fn is_plainly_roots(&self, path: &Path) -> bool {
+        let is_closed = |stat: Stat| {
+            stat.st_uid == 0
+                && stat.st_mode & 0o022 == 0
+                && file_type(&stat) != FileType::Symlink
+                && is_on_root_file_system(&stat)
+        };
+        let mut passed = PathBuf::new();
+        fstat(self.handle()).is_ok_and(is_closed)
+            && path.components().skip(1).all(|part| {
+                passed.push(part);
+                part != Component::ParentDir
+                    && statat(self.handle(), &passed, AtFlags::SYMLINK_NOFOLLOW)
+                        .is_ok_and(is_closed)
+            })
+    }
+
     /// Returns the rights for reading the file at `path`. Besides root, the user `trusted` may own files and directories.
     pub fn rights_at(&self, path: &Path, trusted: u32) -> Result<Rights, StoreError> {
         check(path)?;
         let mut rights = Rights::Own;
-        if self.has_secrets() {
+        if self.has_secrets() || self.is_plainly_roots(path) {
             return Ok(rights);
         }
         let mut path = path.to_path_buf();
@@ -389,7 +423,8 @@ mod tests {
 
     #[test]
     fn the_first_user_who_can_change_the_path_counts() {
-        let root = tempfile::tempdir().unwrap();
+        // Not in a tmpfs, so that paths of root are recognised in the faster way.
+        let root = tempfile::tempdir_in("/var/tmp").unwrap();
         let at = |path: &str| root.path().join(path);
         for path in [
             "etc",

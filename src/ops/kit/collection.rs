@@ -24,7 +24,7 @@ macro_rules! files {
     };
 }
 
-const FILES: [(&str, &str); 15] = files![
+const FILES: [(&str, &str); 16] = files![
     "CHANGELOG.md",
     "README.md",
     "meta/runtime.yml",
@@ -38,6 +38,7 @@ const FILES: [(&str, &str); 15] = files![
     "playbooks/group_vars/all.yml",
     "playbooks/vars/no_facts.yml",
     "plugins/action/on_node.sh",
+    "plugins/action/ours.sh",
     "plugins/action/rescue_kit.py",
     "plugins/modules/rescue_kit.yml",
 ];

@@ -41,6 +41,8 @@ pub fn contents() -> Vec<File> {
     files.extend(TEXTS.map(|(name, text)| File::new(name, text)));
     let script = include_str!("../../../kit/scripts/nodes.sh");
     files.push(File::program("scripts/nodes.sh", script));
+    let functions = include_str!("../../../ansible/plugins/action/ours.sh");
+    files.push(File::program("scripts/ours.sh", functions));
     let profile = |name| {
         Some(File::new(
             format!("profiles/{name}.toml"),

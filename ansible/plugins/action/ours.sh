@@ -1,0 +1,21 @@
+# shellcheck shell=sh
+# Runs on a node, for Ansible and for nodes.sh. In a directory such as /var/tmp, another user could exchange a program before root runs it.
+
+# ours PATH: whether only root and this user can change what a path leads to. Group 50 is Debian's `staff`, which owned /usr/local; `+` is an ACL.
+ours() {
+	case $1 in / | .) return ;; esac
+	[ -e "$1" ] && ours "$(dirname "$1")" && [ "$(find "$1" -maxdepth 0 \( -user 0 -o -user "$(id -u)" \) \
+		\( -type l -o -perm -1000 -o ! -perm -0002 \( -group 0 -o -group 50 -o ! -perm -0020 \) \))" ] || return
+	case $(ls -ld "$1") in [!l]????w????+*) return 1 ;; esac
+	[ -L "$1" ] || return 0
+	# `dirname` removes a final slash, behind which `find` would not see another link.
+	case $(readlink "$1") in
+	/*) ours "$(dirname "$(readlink "$1")/x")" ;;
+	*) ours "$(dirname "$(dirname "$1")/$(readlink "$1")/x")" ;;
+	esac
+}
+
+# closed DIRECTORY: whether nobody else can add a file to it, either.
+closed() {
+	ours "$1" && real=$(cd "$1" && pwd -P) && ours "$real" && [ ! -k "$real" ]
+}
