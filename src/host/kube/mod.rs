@@ -17,6 +17,9 @@ pub use stored::stored_uid;
 /// In characters, for error messages and the fields of a lease.
 const MAX_TEXT: usize = 1024;
 
+/// How much of a refusal is parsed. An aggregated API can send any JSON, which takes up to 100 times as much memory.
+const LONGEST_REFUSAL: usize = 256 << 10;
+
 /// The label on objects that rescue-kit creates.
 const OWNER_LABEL: (&str, &str) = ("app.kubernetes.io/managed-by", "rescue-kit");
 
@@ -520,9 +523,10 @@ fn none_if<T>(code: u16, answer: Result<T, KubeError>) -> Result<Option<T>, Kube
 /// Takes the message from the `Status` object, or else the response text.
 fn refusal(path: &str, response: &Response) -> KubeError {
     let bounded = |text: &str| text.trim().chars().take(MAX_TEXT).collect::<String>();
-    let status: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    let body = &response.body[..response.body.len().min(LONGEST_REFUSAL)];
+    let status: Value = serde_json::from_slice(body).unwrap_or_default();
     let said = |field: &str| status[field].as_str().map(bounded);
-    let text = || bounded(&String::from_utf8_lossy(&response.body));
+    let text = || bounded(&String::from_utf8_lossy(body));
     KubeError::Status {
         path: path.to_owned(),
         code: response.status,

@@ -215,6 +215,17 @@ fn very_large_leases_keep_no_list_from_being_read() {
 }
 
 #[test]
+fn a_huge_refusal_is_not_parsed() {
+    let fake = Fake::start(|_, _, _| {
+        let numbers = vec![0; LONGEST_REFUSAL];
+        let refusal = json!({ "reason": "Parsed", "details": numbers });
+        (503, refusal.to_string())
+    });
+    let refusal = fake.kube.text("/apis/metrics.k8s.io/v1").unwrap_err();
+    assert!(matches!(refusal, KubeError::Status { code: 503, reason, .. } if reason.is_empty()));
+}
+
+#[test]
 fn the_pod_of_a_worker_does_not_answer_for_another_node() {
     let fake = Fake::start(|_, path, _| match path {
         "/pod" => (200, json!({ "spec": { "nodeName": "w1" } }).to_string()),

@@ -198,7 +198,8 @@ fn aggregated(kube: &Kube, now: Utc, health: &mut Vec<Check>) {
                     text(&service["spec"]["group"]),
                     text(&service["spec"]["version"]),
                 );
-                let asked = kube.get(&format!("/apis/{group}/{version}"));
+                // Not parsed: a pod on any worker may answer.
+                let asked = kube.text(&format!("/apis/{group}/{version}"));
                 asked.err().map(|error| with_causes(&error))
             },
             Some(condition) => Some(format!("{:.500}", text(&condition["message"]))),
