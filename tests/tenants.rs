@@ -341,7 +341,8 @@ fn secrets_with_the_labels_of_two_layouts_need_the_name_of_one() {
         .exits(5)
         .says("has Secrets of the layouts vcluster and kamaji");
     node.run(&["run", "--yes", "--profile", "vcluster"])
-        .exits(0);
+        .exits(0)
+        .prints("--profile vcluster rollback");
 }
 
 /// kubectl splits paths at commas, expands patterns, and follows links on this machine, not below the root.

@@ -108,6 +108,7 @@ pub(super) fn nothing(
     target: &Target,
     inventory: &Inventory,
     is_part: bool,
+    remaining: &[Remaining],
 ) -> Exit {
     let of_copy = || (!is_part).then(|| verify::verify(inventory));
     let seen = verify::of_running(inventory).or_else(of_copy);
@@ -116,14 +117,17 @@ pub(super) fn nothing(
     if context.json() {
         let payload = Report {
             verdict: broken.as_ref(),
+            next: remaining.to_vec(),
             ..Report::default()
         };
         context.answer("run", Some(inventory), false, payload);
-    } else if let Some(verdict) = &broken {
-        let verdict = report::verdict::verdict(verdict, &context.painter);
-        stdout(&format!("nothing to do\n\n{verdict}"));
-    } else if !context.global.quiet {
+    } else if !context.global.quiet || broken.is_some() || !remaining.is_empty() {
+        let paint = &context.painter;
         stdout("nothing to do\n");
+        stdout(&text::remaining(remaining, inventory.scope, paint));
+        if let Some(verdict) = &broken {
+            stdout(&format!("\n{}", report::verdict::verdict(verdict, paint)));
+        }
     }
     if broken.is_some() {
         Exit::Attention
@@ -295,9 +299,12 @@ fn summary(context: &Context, done: &Done) -> String {
     out.push_str(&format!("signer  {}\n", done.audit.fingerprint));
     out.push_str(&copies);
     if done.may_undo {
+        let profile = context.global.profile.as_deref();
+        let profile = profile.map(|name| format!(" --profile {}", quoted(name)));
         out.push_str(&format!(
-            "undo    rescue-kit{} rollback {}\n",
+            "undo    rescue-kit{}{} rollback {}\n",
             target_flags(context.global),
+            profile.unwrap_or_default(),
             done.run
         ));
     }

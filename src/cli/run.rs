@@ -82,6 +82,7 @@ fn attempt(
             target,
             &inventory,
             policy.is_narrowed(),
+            &plan.remaining,
         )));
     }
     consent(context, &inventory, &plan)?;
@@ -181,6 +182,7 @@ pub(super) fn apply(
             &target,
             &target.observe(false, Depth::Running)?,
             plan.policy.is_narrowed(),
+            &[],
         ));
     }
     let (inventory, plan) = rescue::check_saved_plan(&target, &plan)?;
@@ -193,6 +195,7 @@ pub(super) fn apply(
             &target,
             &inventory,
             plan.policy.is_narrowed(),
+            &[],
         ));
     }
     if context.global.check {

@@ -366,6 +366,9 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
     remaining.extend(before.into_iter().chain(after));
     remaining.extend(of_others(commits, inventory));
     remaining.extend(rotation::still_valid(seen, inventory));
+    if let Some(rotation) = &policy.rotation {
+        remaining.extend(rotation::unknown_issuers(rotation, inventory));
+    }
     remaining.extend(rotation::open_watches(
         &draft.keys,
         inventory,

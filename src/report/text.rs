@@ -210,7 +210,7 @@ fn contents(plan: &Plan, seen: Option<&Inventory>, paint: &dyn Paint) -> String 
     let head = if lines.is_empty() {
         "\nwrite these, too\n"
     } else {
-        "\nthe new CAs; compare each with its original\n"
+        "\nthe new CAs; compare each fingerprint with its original\n"
     };
     for stage in &plan.phases.stage {
         let given = stage.recipe.given.iter();

@@ -1008,7 +1008,26 @@ fn the_former_ca_does_not_stay_as_the_issuer_of_the_new_one() {
         refused 'got other issuers in the phase trust' ca rotate drop --from both --yes
         rk ca rotate drop --yes; cmp new/ca.crt "$pki/ca.crt"; rk rollback --yes
         rm -r root/var/lib/rescue-kit/runs
-        rk ca rotate drop --from both --check | grep "$(openssl x509 -in ca.crt -outform der | sha256sum | cut -c -64)""#;
+        former=$(openssl x509 -in ca.crt -outform der | sha256sum | cut -c -64)
+        rk ca rotate drop --from both --check | grep $former
+        for words in '--from both' '' '--output json'; do rk ca rotate drop $words --yes | grep $former; done
+        rk ca rotate drop --from new --yes; cmp new/ca.crt "$pki/ca.crt""#;
+    with_stick("ext4", script);
+}
+
+/// Whoever has a certificate of the former CA, with its key, can link the new CA to that one.
+#[test]
+fn a_node_without_runs_keeps_no_ca_behind_a_forged_link() {
+    let script = r#"mkdir new forged; cp "$pki/ca.crt" former.crt
+        make() { name=$1; shift; openssl req -x509 -nodes -days 3000 -subj "/CN=$name" "$@"; }
+        make root -newkey rsa:2048 -keyout root.key -out root.crt
+        make below -newkey rsa:2048 -keyout new/ca.key -out new/ca.crt -CA root.crt -CAkey root.key
+        openssl req -new -subj /CN=root -key root.key |
+            openssl x509 -req -out link.crt -CA "$pki/apiserver.crt" -CAkey "$pki/apiserver.key" -set_serial 1
+        cat new/ca.crt link.crt "$pki/apiserver.crt" former.crt >forged/ca.crt
+        for phase in trust sign; do rk ca rotate $phase --from new --yes; done
+        rm -r root/var/lib/rescue-kit/runs
+        rk ca rotate drop --from forged --yes; cmp new/ca.crt "$pki/ca.crt""#;
     with_stick("ext4", script);
 }
 

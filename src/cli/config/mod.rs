@@ -12,7 +12,7 @@ use crate::cli::exit::Exit;
 use crate::cli::patterns;
 use crate::diagnose::defect::RenewBefore;
 use crate::host::clock;
-use crate::host::fs::{Disk, StoreError, medium, open_confined, rights};
+use crate::host::fs::{Disk, StoreError, medium, open_confined, rights, too_large};
 use crate::host::removable::Medium;
 use crate::node::profile::{Profile, duration};
 use crate::ops::origin::{Approval, Signed};
@@ -369,8 +369,7 @@ pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
         return Err(unusable(path, NOT_REGULAR));
     }
     if metadata.len() > limit {
-        let why = format!("is larger than {} MiB", limit >> 20);
-        return Err(unusable(path, &why));
+        return Err(unusable(path, &too_large(limit)));
     }
     let mut bytes = Vec::new();
     file.take(limit)
@@ -430,15 +429,15 @@ pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
     let mut files = inside.iter();
     let others = others.or_else(|| files.find_map(|path| disk.refuse_others(path).err()));
     match others {
-        Some(error @ StoreError::Others { uid, .. }) => {
-            // With the umask 002, the operator's group could change the copy, too.
-            let is_group = uid == rights::NOBODY && !rustix::process::geteuid().is_root();
-            let how = if is_group {
-                ", that is, by its group or by all; a copy needs `umask 022`"
-            } else {
-                ""
-            };
-            return Err(name_a_copy(path, format!("{error}{how}")));
+        // With the umask 002, the operator's group could change the copy, too.
+        Some(error @ StoreError::Others { uid, .. })
+            if uid == rights::NOBODY && !rustix::process::geteuid().is_root() =>
+        {
+            let text = format!("{error}, that is, by its group or by all");
+            return Err(name_a_copy(&format!("(umask 022; {})", copy(path)), text));
+        },
+        Some(error @ StoreError::Others { .. }) => {
+            return Err(name_a_copy(&copy(path), error.to_string()));
         },
         Some(other) => return Err(other.into()),
         None => {},
@@ -446,7 +445,7 @@ pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
     // A link in a directory can lead back to the disk from which it was copied.
     for one in std::iter::once(path).chain(inside.iter().map(PathBuf::as_path)) {
         if let Some(text) = foreign(one)? {
-            return Err(name_a_copy(path, text));
+            return Err(name_a_copy(&copy(path), text));
         }
     }
     Ok(())
@@ -454,7 +453,7 @@ pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
 
 /// Refuses a file whose owner and mode do not tell who can change it.
 pub fn refuse_foreign(path: &Path) -> Result<(), Failure> {
-    foreign(path)?.map_or(Ok(()), |text| Err(name_a_copy(path, text)))
+    foreign(path)?.map_or(Ok(()), |text| Err(name_a_copy(&copy(path), text)))
 }
 
 /// Refuses such a directory, for private keys and for files that this machine relies on later.
@@ -481,10 +480,9 @@ pub fn foreign(path: &Path) -> Result<Option<String>, StoreError> {
     }))
 }
 
-fn name_a_copy(path: &Path, text: String) -> Failure {
+fn name_a_copy(command: &str, text: String) -> Failure {
     let hint = format!(
-        "copy it, check the copy (keys and CAs by fingerprints that came another way), and name that: {}",
-        copy(path)
+        "copy it, check the copy (keys and CAs by fingerprints that came another way), and name that: {command}"
     );
     Failure::new(Exit::Refused, text, hint)
 }

@@ -233,7 +233,7 @@ fn install(
     }
     if answers.given.is_empty() && also == AlsoRenew::Nothing {
         let inventory = target.observe(false, Depth::Running)?;
-        return Ok(nothing(context, &target, &inventory, !only.is_empty()));
+        return Ok(nothing(context, &target, &inventory, !only.is_empty(), &[]));
     }
     let wanted = match also {
         AlsoRenew::Due => Policy {

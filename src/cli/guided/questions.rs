@@ -190,6 +190,7 @@ impl Visit<'_> {
                 &self.target,
                 &inventory,
                 false,
+                &[],
             )));
         }
         let paint = &self.context.painter;

@@ -159,7 +159,8 @@ fn describe(kind: FileType) -> &'static str {
     }
 }
 
-fn too_large(limit: u64) -> String {
+/// Why a file is not read, as a predicate.
+pub fn too_large(limit: u64) -> String {
     match limit >> 20 {
         0 => format!("is larger than {} KiB", limit >> 10),
         mebibytes => format!("is larger than {mebibytes} MiB"),

@@ -26,6 +26,7 @@ mod walk;
 pub use destination::{Destination, is_descriptor, medium, open_confined};
 pub use disk::Disk;
 pub use lock::{Holder, Lock};
+pub use look::too_large;
 pub use rights::Rights;
 pub use rundir::RunDir;
 pub use secrets::{Change, Cluster};

@@ -110,13 +110,13 @@ pub fn answers(
         }
     }
     if refusals.is_empty() {
-        let of_former_ca = certs
+        let former = certs
             .iter()
-            .filter(|(id, given)| is_of_former_ca(id, given, &inventory));
-        let mut cas = inventory.authorities.iter().filter_map(Generations::of);
+            .filter_map(|(id, given)| Some((id.clone(), of_former_ca(id, given, &inventory)?)));
+        let (of_former_ca, cas): (Vec<String>, Vec<Generations>) = former.unzip();
         Ok(Answers {
-            is_uncertain: cas.any(|cas| cas.is_uncertain()),
-            of_former_ca: of_former_ca.map(|(id, _)| id.clone()).collect(),
+            is_uncertain: cas.iter().any(Generations::is_uncertain),
+            of_former_ca,
             given: certs,
             waiting,
         })
@@ -177,24 +177,18 @@ fn is_replaced(id: &str, given: &Given, former: &[Issued], inventory: &Inventory
     of_key.any(|old| !has_key || !is_in_place && is_same(old))
 }
 
-/// Whether an answer will be useless after `ca rotate drop`. It is needed all the same until the other nodes trust the new CA.
-fn is_of_former_ca(id: &str, given: &Given, inventory: &Inventory) -> bool {
-    let authority = inventory
-        .credential(id)
-        .and_then(|one| inventory.authority(&one.signer));
-    let (Some(cas), Some((leaf, others))) = (
-        authority.and_then(Generations::of),
-        given.chain.split_first(),
-    ) else {
-        return false;
-    };
+/// The CAs of a rotation, if an answer will be useless after `ca rotate drop`. It is needed all the same until the other nodes trust the new CA.
+fn of_former_ca<'a>(id: &str, given: &Given, inventory: &'a Inventory) -> Option<Generations<'a>> {
+    let cas = Generations::of(inventory.authority(&inventory.credential(id)?.signer)?)?;
+    let (leaf, others) = given.chain.split_first()?;
     let new = match cas.position() {
-        Position::Settled => return false,
+        Position::Settled => return None,
         Position::Trusted => cas.other[0],
         Position::Signing => cas.signing[0],
     };
     let signed = |cert: &Cert, issuer: &Cert| crypto::verify(cert, issuer).is_ok();
-    chain::way(leaf, others, std::slice::from_ref(new), &signed).is_err()
+    let way = chain::way(leaf, others, std::slice::from_ref(new), &signed);
+    way.is_err().then_some(cas)
 }
 
 /// Reads the folder's manifest. It is only used to recognise another node's folder and to list missing certificates.

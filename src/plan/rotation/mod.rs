@@ -193,6 +193,25 @@ pub(super) fn still_valid<'a>(
     })
 }
 
+/// The issuers that `drop` keeps on a node which has no record of the phase trust. The former CA may have signed the new one.
+pub(super) fn unknown_issuers(rotation: &Rotation, after: &Inventory) -> Vec<Remaining> {
+    let ids = rotation.authorities.keys();
+    let ids = ids.filter(|_| rotation.phase == Phase::Drop);
+    let cas = ids.filter_map(|id| after.authorities.iter().find(|ca| ca.id == *id));
+    let each = cas.filter(|ca| ca.given.is_empty()).filter_map(|ca| {
+        let issuers = ca.chain.present()?.iter().skip(1);
+        Some(issuers.map(|issuer| Remaining {
+            consumer: ca.id.clone(),
+            command: None,
+            why: format!(
+                "still trusts an issuer of its CA, SHA-256 {}, and no run on this node says whether that is the former CA: if it is, repeat drop --from with a file that has only the new CA",
+                issuer.sha256()
+            ),
+        }))
+    });
+    each.flatten().collect()
+}
+
 /// The API server checks a client's certificate only when a request begins, and the client chooses how long its watch lasts.
 pub(super) fn open_watches(
     keys: &[KeyChange],
@@ -510,8 +529,7 @@ impl OnNode<'_> {
                         OTHER_CERTIFICATE,
                     );
                 }
-                let chain = new.chain.iter();
-                return Ok(chain.filter_map(|cert| self.genuine(cert)).collect());
+                return Ok(self.genuine_chain(new));
             },
             None if self.generations.is_uncertain() => {
                 return refuse(
@@ -537,6 +555,18 @@ impl OnNode<'_> {
         let is_known = self.authority.new_key.is_some() && !self.authority.given.is_empty();
         let mut issuers = new.chain[1..].iter();
         issuers.any(|cert| is_former(cert) || is_known && is_other(cert))
+    }
+
+    /// The new CA and its issuers, as far as the node's own certificates lead. A forged link could lead on to the former CA.
+    fn genuine_chain<'s>(&'s self, new: &'s Successor) -> Vec<&'s Cert> {
+        let mut chain: Vec<&Cert> = Vec::new();
+        for cert in new.chain.iter().map_while(|cert| self.genuine(cert)) {
+            chain.push(cert);
+            if cert.self_issued() {
+                break;
+            }
+        }
+        chain
     }
 
     /// The certificate that stays for one in the directory of `drop`. Anybody can put a public key into a certificate of his own, so
