@@ -99,7 +99,7 @@ fn refuse_excess(text: &str) -> Result<(), YamlError> {
 fn tree(text: &str) -> Result<Node, YamlError> {
     let (mut nodes, mut aliases, mut depth) = (0_usize, 0_usize, 0_usize);
     let mut events = Parser::new_from_str(text).filter_map(|next| match next {
-        Ok((Event::Comment(..) | Event::StreamStart | Event::DocumentStart(..), _)) => None,
+        Ok((Event::StreamStart | Event::DocumentStart(..), _)) => None,
         Ok((event, span)) => {
             nodes += usize::from(event.is_node());
             match event {
