@@ -231,7 +231,7 @@ fn report_new(context: &Context, made: &[Made]) -> Exit {
         let digest = Digest::of(lines.collect::<String>().as_bytes());
         let patterns: Vec<String> = patterns.into_iter().collect();
         stdout(&format!(
-            "\nTo compare the copies:\nsha256sum {} | sha256sum\n{digest}\n",
+            "\nTo compare the copies:\nsha256sum -- {} | sha256sum\n{digest}\n",
             patterns.join(" ")
         ));
     }

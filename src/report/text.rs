@@ -142,7 +142,8 @@ pub fn saved_plan(plan: &Plan, paint: &dyn Paint) -> String {
 
 fn changes(plan: &Plan, seen: Option<&Inventory>, scope: Scope, paint: &dyn Paint) -> String {
     if plan.is_empty() {
-        return "\nnothing to do\n".to_owned();
+        let steps = seen.map_or(&[][..], |_| &plan.remaining);
+        return format!("\nnothing to do\n{}", remaining(steps, scope, paint));
     }
     let mut text = String::new();
     if !plan.phases.stage.is_empty() {

@@ -1000,18 +1000,30 @@ fn drop_takes_no_other_certificate_for_the_new_key() {
 
 #[test]
 fn the_former_ca_does_not_stay_as_the_issuer_of_the_new_one() {
-    let script = r#"mkdir new both; cp "$pki/ca.crt" "$pki/ca.key" .
+    let script = r#"rk ca rotate begin --out first --yes; for phase in trust sign drop; do rk ca rotate $phase --from first --yes; done
+        runs=root/var/lib/rescue-kit/runs; cp -a "$runs" earlier
+        mkdir new both; cp "$pki/ca.crt" "$pki/ca.key" .
         openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=below -days 3000 -CA ca.crt -CAkey ca.key -keyout new/ca.key -out new/ca.crt
         cat new/ca.crt ca.crt >both/ca.crt
         refused 'would stay trusted for good' ca rotate trust --from both --yes
         for phase in trust sign; do rk ca rotate $phase --from new --yes; done
         refused 'got other issuers in the phase trust' ca rotate drop --from both --yes
         rk ca rotate drop --yes; cmp new/ca.crt "$pki/ca.crt"; rk rollback --yes
-        rm -r root/var/lib/rescue-kit/runs
+        rm -r "$runs"; mv earlier "$runs"
         former=$(openssl x509 -in ca.crt -outform der | sha256sum | cut -c -64)
         rk ca rotate drop --from both --check | grep $former
-        for words in '--from both' '' '--output json'; do rk ca rotate drop $words --yes | grep $former; done
+        for words in '--from both' '' --check '--output json'; do rk ca rotate drop $words --yes | grep $former; done
         rk ca rotate drop --from new --yes; cmp new/ca.crt "$pki/ca.crt""#;
+    with_stick("ext4", script);
+}
+
+/// `sha256sum` prints an unknown flag as it is, and its escape sequences could show the digest that the operator expects.
+#[test]
+fn the_name_of_a_file_does_not_answer_for_the_digest_of_the_copies() {
+    let script = r#"rk ca rotate begin --out new --yes >said; command=$(grep sha256sum said); cd new
+        [ "$(eval "$command")" = "$(tail -n 1 ../said)  -" ]
+        touch -- "$(printf '%s\033[2K.crt' --)"
+        [ "$(eval "$command" 2>../errors)" != "$(tail -n 1 ../said)  -" ]; [ ! -s ../errors ]"#;
     with_stick("ext4", script);
 }
 

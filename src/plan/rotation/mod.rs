@@ -195,10 +195,20 @@ pub(super) fn still_valid<'a>(
 
 /// The issuers that `drop` keeps on a node which has no record of the phase trust. The former CA may have signed the new one.
 pub(super) fn unknown_issuers(rotation: &Rotation, after: &Inventory) -> Vec<Remaining> {
-    let ids = rotation.authorities.keys();
-    let ids = ids.filter(|_| rotation.phase == Phase::Drop);
-    let cas = ids.filter_map(|id| after.authorities.iter().find(|ca| ca.id == *id));
-    let each = cas.filter(|ca| ca.given.is_empty()).filter_map(|ca| {
+    // A node that has run the phase trust knows which of its CAs take part.
+    let knows_all = after.authorities.iter().any(|ca| ca.new_key.is_some());
+    let is_asked = |ca: &&AuthorityState| {
+        let given = rotation.authorities.get(&ca.id);
+        rotation.phase == Phase::Drop && given.is_some_and(|new| new.is_some() || !knows_all)
+    };
+    // A node that has joined again can have the records of earlier rotations.
+    let is_recorded = |ca: &AuthorityState| {
+        ca.cert().is_some_and(|own| {
+            ca.new_key == Some(own.key_digest()) || ca.given.contains(&own.sha256())
+        })
+    };
+    let cas = after.authorities.iter().filter(is_asked);
+    let each = cas.filter(|ca| !is_recorded(ca)).filter_map(|ca| {
         let issuers = ca.chain.present()?.iter().skip(1);
         Some(issuers.map(|issuer| Remaining {
             consumer: ca.id.clone(),
@@ -560,9 +570,13 @@ impl OnNode<'_> {
     /// The new CA and its issuers, as far as the node's own certificates lead. A forged link could lead on to the former CA.
     fn genuine_chain<'s>(&'s self, new: &'s Successor) -> Vec<&'s Cert> {
         let mut chain: Vec<&Cert> = Vec::new();
-        for cert in new.chain.iter().map_while(|cert| self.genuine(cert)) {
-            chain.push(cert);
-            if cert.self_issued() {
+        for given in &new.chain {
+            let Some(own) = self.genuine(given) else {
+                break;
+            };
+            chain.push(own);
+            // The former CA can have the name of a root, and sign another certificate for its key.
+            if own.self_issued() && own != given {
                 break;
             }
         }
