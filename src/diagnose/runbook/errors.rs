@@ -55,7 +55,7 @@ pub fn matches(text: &str) -> Vec<Entry> {
     static KNOWN: LazyLock<Vec<(&str, Vec<&str>)>> =
         LazyLock::new(|| entries().map(|known| (known, patterns(known))).collect());
     let text = Text::of(text);
-    let mut taken: Vec<(usize, usize)> = Vec::new();
+    let mut is_taken = vec![false; text.normalized.len()];
     let mut found = Vec::new();
     for (known, patterns) in KNOWN.iter() {
         let mut patterns = patterns.clone();
@@ -66,12 +66,10 @@ pub fn matches(text: &str) -> Vec<Entry> {
                 return false;
             }
             let mut spans = text.spans(&normalized(says));
-            spans.retain(|span| {
-                !taken
-                    .iter()
-                    .any(|other| span.0 < other.1 && other.0 < span.1)
-            });
-            taken.extend_from_slice(&spans);
+            spans.retain(|(start, end)| !is_taken[*start..*end].contains(&true));
+            for (start, end) in &spans {
+                is_taken[*start..*end].fill(true);
+            }
             first = spans.iter().fold(first, |first, span| first.min(span.0));
             !spans.is_empty()
         });
@@ -163,8 +161,11 @@ impl<'a> Text<'a> {
         let ends = starts.filter_map(|(start, first)| {
             let mut end = start + first.len();
             for part in rest.split('*').map(str::trim) {
-                let gap = self.normalized[end..].find(part)?;
-                if gap > GAP || self.index(end) != self.index(end + gap) {
+                // A search to the end of a long log would take hours.
+                let near = self.normalized.len().min(end + GAP + part.len());
+                let near = (end..=near).rfind(|at| self.normalized.is_char_boundary(*at))?;
+                let gap = self.normalized[end..near].find(part)?;
+                if self.index(end) != self.index(end + gap) {
                     return None;
                 }
                 end += gap + part.len();
@@ -203,6 +204,14 @@ mod tests {
         assert_eq!(says(&near), ["x509: certificate is valid for *, not"]);
         let far = format!("x509: certificate is valid for {}, not b", "a".repeat(600));
         assert!(says(&far).is_empty());
+    }
+
+    /// This would not end if each beginning were compared with the rest of the log, or with all earlier matches.
+    #[test]
+    fn a_long_log_is_read_once() {
+        let line = "dial tcp é:6443: certificate signed by unknown authority\n";
+        let log = line.repeat(200_000) + "dial tcp a:2379: connect: connection refused";
+        assert!(says(&log).contains(&"dial tcp *:2379: connect: connection refused"));
     }
 
     /// A kubelet quotes names that any user chose.
