@@ -160,12 +160,13 @@ fn alarms_in_clear(access: &Access) -> Vec<String> {
 
 /// The alarms in an answer from this user's program. Until etcd has opened its port, any user can listen there.
 fn alarms_told(by: Option<u32>, answer: &[u8]) -> Vec<String> {
+    if by.is_none_or(|uid| uid >= FIRST_USER) {
+        return Vec::new();
+    }
     let said = serde_json::from_slice(answer).unwrap_or(serde_json::Value::Null);
     let reason = said["reason"].as_str().unwrap_or_default();
     let is_known = |kind: &&str| reason.contains(&format!("ALARM {kind}"));
-    let is_of_system = by.is_some_and(|uid| uid < FIRST_USER);
-    let known = ["NOSPACE", "CORRUPT"].into_iter();
-    let told = known.filter(|kind| is_of_system && is_known(kind));
+    let told = ["NOSPACE", "CORRUPT"].into_iter().filter(is_known);
     told.map(str::to_owned).collect()
 }
 
