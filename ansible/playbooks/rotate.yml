@@ -59,6 +59,8 @@
     - name: Create the new keys
       rescue_kit.node.rescue_kit:
         command: "{{ rescue_kit_rotate }} rotate begin --out {{ rescue_kit_new }}"
+        binary: "{{ rescue_kit_first_binary }}"
+        path: "{{ rescue_kit_first_path }}"
       delegate_to: "{{ rescue_kit_first }}"
       run_once: true
       register: rescue_kit_begun
@@ -74,6 +76,8 @@
     - name: Read the new keys
       rescue_kit.node.rescue_kit:
         command: ca rotate
+        binary: "{{ rescue_kit_first_binary }}"
+        path: "{{ rescue_kit_first_path }}"
         fetch: "{{ rescue_kit_new }}"
       delegate_to: "{{ rescue_kit_first }}"
       run_once: true

@@ -95,7 +95,7 @@ install=$(cat "$kit/scripts/ours.sh")'
 above=$(dirname "$0")
 closed "$above" ||
 	{ echo "$above is missing, or another user could exchange $0; name another place: RESCUE_KIT_PATH" >&2; exit 5; }
-umask 022 && cat >"$0.new" && chmod 755 "$0.new" && mv "$0.new" "$0"'
+put "$0"'
 
 dead='' alive=''
 for host; do

@@ -99,7 +99,7 @@ class AnswersOfNodes(unittest.TestCase):
         self.assertFalse(rescue_kit.ended("csr sign -", 5, left)["failed"])
 
     def test_the_program_is_not_taken_from_a_directory_for_all(self):
-        with tempfile.TemporaryDirectory() as directory:
+        with tempfile.TemporaryDirectory(dir="/run") as directory:
             action = mock.Mock(options={"binary": __file__, "path": f"{directory}/rescue-kit"})
             lines = rescue_kit.ActionModule.compare(action)
             for mode, status in [(0o755, rescue_kit.OTHER_PROGRAM), (0o1777, rescue_kit.OPEN_DIRECTORY)]:
@@ -107,7 +107,7 @@ class AnswersOfNodes(unittest.TestCase):
                 self.assertEqual(subprocess.run(["sh", "-c", lines], input=b"", capture_output=True, check=False).returncode, status)
 
     def test_links_do_not_hide_who_can_exchange_the_program(self):
-        with tempfile.TemporaryDirectory() as directory:
+        with tempfile.TemporaryDirectory(dir="/run") as directory:
             top = pathlib.Path(directory)
             for name in ["middle", "real"]:
                 (top / name).mkdir(0o755)
@@ -120,13 +120,26 @@ class AnswersOfNodes(unittest.TestCase):
                 self.assertEqual(subprocess.run(["sh", "-c", lines], input=b"", capture_output=True, check=False).returncode, status)
 
     def test_a_program_that_others_can_change_is_replaced(self):
-        with tempfile.TemporaryDirectory() as directory:
+        with tempfile.TemporaryDirectory(dir="/run") as directory:
             program = pathlib.Path(directory, "rescue-kit")
             program.write_text("the same")
             lines = rescue_kit.ActionModule.compare(mock.Mock(options={"binary": program, "path": program}))
             for mode, status in [(0o755, 0), (0o757, rescue_kit.OTHER_PROGRAM)]:
                 program.chmod(mode)
                 self.assertEqual(subprocess.run(["sh", "-c", lines], input=b"", check=False).returncode, status)
+
+    def test_a_link_to_a_directory_is_replaced_by_the_program(self):
+        with tempfile.TemporaryDirectory() as directory:
+            program, his = pathlib.Path(directory, "rescue-kit"), pathlib.Path(directory, "his")
+            his.mkdir()
+            program.symlink_to(his)
+
+            def shell(line, stdin):
+                return {"rc": subprocess.run(["sh", "-c", line], input=stdin, check=False).returncode}
+
+            rescue_kit.ActionModule.install(mock.Mock(options={"binary": __file__, "path": str(program)}, shell=shell))
+            self.assertEqual((program.is_symlink(), program.read_bytes()), (False, pathlib.Path(__file__).read_bytes()))
+            self.assertEqual(list(his.iterdir()), [])
 
     def test_what_drop_leaves_open_is_shown(self):
         left = {"stdout": b'{"next": [{"consumer": "ca", "why": "watches go on:", "command": "restart"}]}', "stderr": b""}

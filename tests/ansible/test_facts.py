@@ -9,6 +9,7 @@ import unittest
 
 COLLECTION = pathlib.Path(__file__).parents[2] / "ansible"
 REMEMBER = "[{hosts: all, gather_facts: false, tasks: [{set_fact: {rescue_kit_binary: /chosen, cacheable: true}}]}]"
+SIGN = "[{hosts: workers, gather_facts: false, tasks: [{import_tasks: tasks/certify.yml}]}]"
 EXPORT = """
 - hosts: all
   gather_facts: false
@@ -53,6 +54,20 @@ class EtcdMachines(unittest.TestCase):
 
     def test_one_neither_signs_nor_chooses_the_ca_of_the_cluster(self):
         self.assertIn("signer cp1, ca of cp1, etcd-ca of e1", self.play("rescue_kit.node.export"))
+
+
+class Signer(unittest.TestCase):
+    def test_its_own_program_signs_and_is_checked(self):
+        with tempfile.TemporaryDirectory() as home:
+            shutil.copytree(COLLECTION, f"{home}/ansible_collections/rescue_kit/node")
+            pathlib.Path(home, "ansible_collections/rescue_kit/node/playbooks/sign.yml").write_text(SIGN)
+            signer = f"cp1 ansible_connection=local rescue_kit_binary={__file__} rescue_kit_path=/tmp/of-cp1"
+            pathlib.Path(home, "hosts.ini").write_text(f"[control_planes]\n{signer}\n[workers]\nw1 rescue_kit_path=/opt/of-w1\n")
+            settings = {"ANSIBLE_COLLECTIONS_PATH": home, "HOME": home, "LC_ALL": "C.UTF-8", "PATH": os.environ["PATH"]}
+            asked = '{"rescue_kit_requested": {"result": {"files": {"a.csr": ""}}}}'
+            words = ["ansible-playbook", "-i", "hosts.ini", "-e", asked, "--start-at-task=Sign the requests", "rescue_kit.node.sign"]
+            ran = subprocess.run(words, cwd=home, env=settings, input="", capture_output=True, text=True, check=False)
+            self.assertIn("/tmp/of-cp1 is in no directory that only root can change", ran.stdout)
 
 
 class CachedFacts(unittest.TestCase):

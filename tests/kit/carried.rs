@@ -39,6 +39,8 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
     let kit = bench.text("kit");
     run(&["kit", "build", "--out", &kit], &[]).exits(0);
     let bin = stand_ins(&bench);
+    // The script takes no place below /tmp.
+    let place = tempfile::tempdir_in("/var/lib").unwrap();
     let script = || {
         Command::new("sh")
             .arg(format!("{kit}/scripts/nodes.sh"))
@@ -46,7 +48,7 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
             .current_dir(bench.0.path())
             .env_clear()
             .env("PATH", format!("{}:/usr/bin:/bin", bin.display()))
-            .env("RESCUE_KIT_PATH", bench.path("on-node"))
+            .env("RESCUE_KIT_PATH", place.path().join("on-node"))
             .env("RESCUE_KIT_ROOT", &node.root)
             .stdin(fs::File::create(bench.path("keyboard")).unwrap())
             .output()
@@ -54,7 +56,7 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
     };
     let words = [&format!("{kit}/scripts/nodes.sh"), "J", "CHG-1", "x/;e #"];
     other("sh", &words, bench.0.path()).exits(2);
-    let allow = |mode| fs::set_permissions(bench.0.path(), fs::Permissions::from_mode(mode));
+    let allow = |mode| fs::set_permissions(place.path(), fs::Permissions::from_mode(mode));
     allow(0o1777).unwrap();
     let said = String::from_utf8(script().stderr).unwrap();
     assert!(said.contains("another user could exchange"), "{said}");

@@ -20,6 +20,8 @@
 - name: Sign the requests
   rescue_kit.node.rescue_kit:
     command: csr sign -
+    binary: "{{ rescue_kit_first_binary }}"
+    path: "{{ rescue_kit_first_path }}"
     flags:
       ca_cert: /etc/kubernetes/pki/ca.crt
       ca_key: /etc/kubernetes/pki/ca.key

@@ -3,9 +3,9 @@
 
 # ours PATH: whether only root and this user can change what a path leads to. Group 50 is Debian's `staff`, which owned /usr/local; `+` is an ACL.
 ours() {
-	case $1 in / | .) return ;; esac
+	case $1 in / | // | .) return ;; esac
 	[ -e "$1" ] && ours "$(dirname "$1")" && [ "$(find "$1" -maxdepth 0 \( -user 0 -o -user "$(id -u)" \) \
-		\( -type l -o -perm -1000 -o ! -perm -0002 \( -group 0 -o -group 50 -o ! -perm -0020 \) \))" ] || return
+		\( -type l -o ! -perm -0002 \( -group 0 -o -group 50 -o ! -perm -0020 \) \))" ] || return
 	case $(ls -ld "$1") in [!l]????w????+*) return 1 ;; esac
 	[ -L "$1" ] || return 0
 	# `dirname` removes a final slash, behind which `find` would not see another link.
@@ -15,7 +15,16 @@ ours() {
 	esac
 }
 
-# closed DIRECTORY: whether nobody else can add a file to it, either.
+# closed DIRECTORY: the same for a directory, whose path may be relative.
 closed() {
-	ours "$1" && real=$(cd "$1" && pwd -P) && ours "$real" && [ ! -k "$real" ]
+	ours "$1" && real=$(cd "$1" && pwd -P) && ours "$real"
+}
+
+# put PATH: writes stdin to a program in such a directory. `mktemp` makes a file that no default ACL opens to others, and `mv` would move it
+# into a directory that a link leads to.
+put() {
+	new=$(mktemp "$1.XXXXXX") || return
+	cat >"$new" && chmod 755 "$new" && { [ ! -L "$1" ] && [ ! -d "$1" ] || rm "$1"; } && mv "$new" "$1" && return
+	rm -f "$new"
+	return 1
 }

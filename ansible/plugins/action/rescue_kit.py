@@ -70,7 +70,6 @@ CHECK_DIRECTORY = """
 closed {parent} || {{ cat >/dev/null; exit {status}; }}
 """
 UNPACK = "umask 077; dir=$(mktemp -d /run/rescue-kit.XXXXXX) && cd $dir && tar -xf - && exec sh ./on_node.sh "
-INSTALL = "umask 022; mkdir -p {parent} && cat >{path}.$$ && chmod 755 {path}.$$ && mv {path}.$$ {path}"
 # The files that came in are deleted here: they may be keys, and the login session may have ended.
 COMMAND = """\
 cd "$1/work" || exit
@@ -123,9 +122,8 @@ class ActionModule(ActionBase):
 
     def install(self):
         """Copies the program to the node."""
-        path = pathlib.PurePosixPath(self.options["path"])
-        quoted = {"path": shlex.quote(str(path)), "parent": shlex.quote(str(path.parent))}
-        copied = self.shell(INSTALL.format(**quoted), pathlib.Path(self.options["binary"]).read_bytes())
+        path = self.options["path"]
+        copied = self.shell(f"{OURS.read_text()}put {shlex.quote(path)}", pathlib.Path(self.options["binary"]).read_bytes())
         if copied["rc"]:
             raise AnsibleActionFail(f"cannot copy the program to {path}: {last_line(copied['stderr'])}; name another place with `path`")
         self.is_installed = True
