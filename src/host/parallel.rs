@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-/// Calls `work` for each item, with `per_core` threads a core; more than one helps where the work waits for the file system.
+/// Calls `work` for each item, with `per_core` threads a core; more than one helps where the work waits for the file system,
+/// and with none the caller does all.
 /// Returns the results in the order of the items, or the first error in that order. After an error no further item is started.
 pub fn each<'a, T: Sync, R: Send, E: Send>(
     items: &'a [T],
@@ -26,9 +27,12 @@ pub fn each<'a, T: Sync, R: Send, E: Send>(
             done.push((index, result));
         }
     };
-    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let threads = match (per_core, items.len()) {
+        (0, _) | (_, 0 | 1) => 1,
+        (_, most) => most.min(per_core * thread::available_parallelism().map_or(1, usize::from)),
+    };
     let mut done = thread::scope(|scope| {
-        let others: Vec<_> = (1..(cores * per_core).min(items.len()))
+        let others: Vec<_> = (1..threads)
             .map_while(|_| thread::Builder::new().spawn_scoped(scope, worker).ok())
             .collect();
         let mut done = worker();

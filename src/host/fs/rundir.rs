@@ -17,7 +17,7 @@ use rustix::process::geteuid;
 use zeroize::Zeroizing;
 
 use super::descriptor::{
-    entries, file_type, open_noatime, read_bounded, sync_directory, write_all,
+    entries, file_type, open_noatime, open_regular, read_bounded, sync_directory, write_all,
 };
 use super::lock::{self, Lock};
 use super::{StoreError, failed, is_plain, retry};
@@ -137,7 +137,7 @@ impl RunDir {
     pub(super) fn sync_file(&self, name: &str) -> Result<(), StoreError> {
         let entry = self.entry(name, Missing::Error)?;
         let directory = entry.directory().as_fd();
-        open_noatime(directory, OsStr::new(entry.name), OFlags::empty())
+        open_regular(directory, OsStr::new(entry.name))
             .and_then(|file| retry(|| rustix::fs::fsync(&file)))
             .map_err(failed!(Sync, entry.path))
     }

@@ -19,7 +19,7 @@ use crate::pki::crypto::{self, Signer};
 use crate::pki::csr::{self, Request};
 use crate::pki::digest::Digest;
 use crate::pki::issue;
-use crate::pki::key::PrivateKey;
+use crate::pki::key::{KeyAlgorithm, PrivateKey};
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 use crate::plan::csr_folder::{Asks, Entry, Issuer, MANIFEST, Manifest, Node, SCHEMA};
@@ -137,8 +137,18 @@ pub fn generate(
             return Err(CsrError::Taken(out.clone()));
         }
     }
-    // Generating RSA keys dominates, so use every core.
-    let made = parallel::each(due, 1, |due| make_one(target, inventory, due))?;
+    // Only RSA keys take longer than the start of a thread.
+    let is_slow = |due: &Due| {
+        matches!(
+            due.recipe.key,
+            KeyPlan::New {
+                algorithm: KeyAlgorithm::Rsa(_),
+                ..
+            }
+        )
+    };
+    let per_core = usize::from(due.iter().any(is_slow));
+    let made = parallel::each(due, per_core, |due| make_one(target, inventory, due))?;
     let name = run_dir::name(inventory.at)?;
     let manifest = manifest(&name, inventory, &target.profile.name, due, &made);
     let all = target.state.run_dir(&requests_dir(target), true)?;
