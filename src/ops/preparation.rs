@@ -19,7 +19,7 @@ use crate::ops::target::Target;
 use crate::pki::digest::Digest;
 use crate::pki::name::quoted_path;
 use crate::plan::Plan;
-use crate::plan::step::MetaPlan;
+use crate::plan::step::{Commit, MetaPlan};
 
 /// The space for journal, reports and audit, in bytes, in addition to the backup.
 const HEADROOM: u64 = 8 << 20;
@@ -83,12 +83,11 @@ pub(super) fn preflight(target: &Target, plan: &Plan, backup: u64) -> Result<(),
         text,
         remedy: hint.to_owned().into(),
     };
-    let mut parents: Vec<&Path> = plan
-        .phases
-        .commit
+    let commits = on_disk(target, plan);
+    let parents = commits
         .iter()
-        .filter_map(|commit| commit.at.path().parent())
-        .collect();
+        .filter_map(|commit| commit.at.path().parent());
+    let mut parents: Vec<&Path> = parents.collect();
     parents.sort_unstable();
     parents.dedup();
     let state = (&target.state, target.look.state_dir.as_path());
@@ -104,7 +103,7 @@ pub(super) fn preflight(target: &Target, plan: &Plan, backup: u64) -> Result<(),
             refusals.push(refuse(parent, text, "mount it writable, or run as root"));
         }
     }
-    for commit in &plan.phases.commit {
+    for commit in commits {
         if let Some((why, command)) = target.disk.why_fixed(&commit.at)? {
             let path = commit.at.path();
             let text = format!("{} cannot be replaced: it {why}", path.display());
@@ -140,11 +139,19 @@ pub(super) fn preflight(target: &Target, plan: &Plan, backup: u64) -> Result<(),
     }
 }
 
+/// The replacements of files on this host. The path of a value in a management cluster means nothing here.
+fn on_disk<'a>(target: &Target, plan: &'a Plan) -> &'a [Commit] {
+    if target.disk.is_in_cluster() {
+        return &[];
+    }
+    &plan.phases.commit
+}
+
 /// The times of the directories in which the plan replaces files, by real path.
 pub(super) fn directories(target: &Target, plan: &Plan) -> Result<Directories, RescueError> {
     let owner = target.disk.owner_of_layout(&target.profile.anchor)?;
     let mut times = BTreeMap::new();
-    for commit in &plan.phases.commit {
+    for commit in on_disk(target, plan) {
         let at = match &commit.at {
             Place::File(path) => target.disk.real_path_within(path, owner)?,
             Place::Entry(path) => path.clone(),
@@ -188,7 +195,8 @@ pub(super) fn begin(
     let mut made = Vec::new();
     for commit in &plan.phases.commit {
         let creates = matches!(commit.meta, MetaPlan::Create { .. } | MetaPlan::Restore(_));
-        let mut parent = commit.at.path().parent().filter(|_| creates);
+        let has_directory = creates && !target.disk.has_secrets();
+        let mut parent = commit.at.path().parent().filter(|_| has_directory);
         while let Some(directory) = parent {
             if !matches!(target.disk.kind(directory)?, Observed::Absent) {
                 break;

@@ -44,7 +44,9 @@ const RENEW: &str = r#"
     "$KIT" --kubeconfig rescuer.conf --tenant tenant-a/tenant verify 2>&1 | grep 'has Secrets of the layouts'
     kubectl --namespace tenant-a delete secret tenant-ca
     status=0
-    "$KIT" --kubeconfig rescuer.conf --tenant tenant-a --state-dir "$0/state" run --yes || status=$?
+    # Nothing but the state directory needs to be writable.
+    unshare --mount sh -ec 'mount --bind "$0" "$0"; mount -o remount,bind,ro /; exec "$@"' "$0" \
+        "$KIT" --kubeconfig rescuer.conf --tenant tenant-a --state-dir "$0/state" run --yes || status=$?
     mkdir after
     kubectl --namespace tenant-a get secrets --output yaml >after/secrets.yaml
     exit $status
