@@ -316,7 +316,7 @@ def ended(command, status, left):
         return {**result, "failed": True, "msg": reasons[0] + more, "reasons": reasons}
     made = {name.removeprefix("work/"): content.decode(errors="replace") for name, content in left.items() if name.startswith("work/")}
     # A node that "works, but" succeeds, and nobody would read why.
-    if not status and (reasons := sentences(answer) + left_to_do(command, answer)):
+    if not status and (reasons := left_to_do(command, answer) + sentences(answer)):
         more = [f"and {len(reasons) - MOST_WARNINGS} more; on the node: rescue-kit verify"] if len(reasons) > MOST_WARNINGS else []
         result["warnings"] = reasons[:MOST_WARNINGS] + more
     return {**result, "failed": False, "files": made, "result": answer, "stderr": stderr}

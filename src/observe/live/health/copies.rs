@@ -38,6 +38,11 @@ const OF_PODS: &str = "/api/v1/configmaps?fieldSelector=metadata.name%3Dkube-roo
 const OF_SERVERS: &str =
     "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
 
+/// Any tenant can freeze his copy, so the hint for it must not lead to `drop`, which could lock out workers during the next rotation.
+const OF_TENANT: &str = "if `rescue-kit ca rotate` shows that CA on no control plane, delete that config map, which Kubernetes then makes again";
+const IN_ROTATION: &str =
+    "the last phase of the present rotation removes it, too: rescue-kit ca rotate";
+
 /// The component that writes a copy.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Writer {
@@ -79,20 +84,27 @@ pub(crate) fn is_about_clients(error: &KubeError) -> bool {
 /// Reports the copies as checks. A copy that lacks only the new CA is no failure: a rotation is in progress.
 pub(crate) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
     let (copies, complete) = all(access, kube, &access.inventory.unwanted_keys());
-    health.extend(copies.iter().map(check));
+    let mut cas = access.inventory.authorities.iter();
+    let is_rotating = cas.any(|ca| ca.new_key.is_some());
+    health.extend(copies.iter().map(|copy| check(copy, is_rotating)));
     if let Err(error) = complete {
         let why = with_causes(&error);
         health.push(Check::unchecked(CheckKind::Copy, "CAs in the API", why));
     }
 }
 
-fn check(copy: &Copy) -> Check {
+fn check(copy: &Copy, is_rotating: bool) -> Check {
     let (subject, by) = (&copy.subject, copy.by);
     match copy.state {
         Copied::Foreign | Copied::Same => Check::new(CheckKind::Copy, subject, None),
         Copied::Former => {
             let failure = "still trusts a CA that this node has dropped".to_owned();
-            Check::new(CheckKind::Dropped, subject, Some(failure))
+            let check = Check::new(CheckKind::Dropped, subject, Some(failure));
+            match (by, is_rotating) {
+                (Writer::ControllerManager, _) => check.with_hint(OF_TENANT),
+                (_, true) => check.with_hint(IN_ROTATION),
+                _ => check,
+            }
         },
         Copied::Outdated => {
             let failure = format!("contains a former CA certificate; written by {by}");
@@ -276,5 +288,30 @@ fn unless_gone<T>(answer: Result<T, KubeError>) -> Result<Option<T>, KubeError> 
         Ok(object) => Ok(Some(object)),
         Err(error) if error.code() == Some(404) => Ok(None),
         Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenants_copy_does_not_make_the_operator_drop_a_ca() {
+        for (by, is_rotating, says_drop) in [
+            (Writer::ControllerManager, false, false),
+            (Writer::ControllerManager, true, false),
+            (Writer::ApiServer, true, false),
+            (Writer::ApiServer, false, true),
+        ] {
+            let copy = Copy {
+                subject: String::new(),
+                state: Copied::Former,
+                patch: None,
+                by,
+            };
+            // Without a hint of its own, the check gets that to run `drop`.
+            let hint = check(&copy, is_rotating).hint;
+            assert_eq!(hint.is_empty() || hint.contains("rotate drop"), says_drop);
+        }
     }
 }

@@ -237,8 +237,9 @@ fn due_server(kube: &Kube, spec: &Value, now: Utc) -> Option<String> {
             "expires"
         };
         format!(
-            "its server's certificate, signed by {}, {verb} {}",
-            leaf.issuer, leaf.not_after
+            "its server's certificate, signed by {:.200}, {verb} {}",
+            leaf.issuer.to_string(),
+            leaf.not_after
         )
     })
 }
