@@ -9,7 +9,7 @@ import unittest
 
 COLLECTION = pathlib.Path(__file__).parents[2] / "ansible"
 REMEMBER = "[{hosts: all, gather_facts: false, tasks: [{set_fact: {rescue_kit_binary: /chosen, cacheable: true}}]}]"
-SIGN = "[{hosts: workers, gather_facts: false, tasks: [{import_tasks: tasks/certify.yml}]}]"
+SIGN = "[{hosts: workers, gather_facts: false, vars: %s, tasks: [{import_tasks: tasks/certify.yml}]}]"
 EXPORT = """
 - hosts: all
   gather_facts: false
@@ -58,16 +58,21 @@ class EtcdMachines(unittest.TestCase):
 
 class Signer(unittest.TestCase):
     def test_its_own_program_signs_and_is_checked(self):
+        self.assertIn("/tmp/of-cp1 is in no directory that only root can change", self.sign("{}"))
+
+    def test_the_path_of_a_play_counts_for_it_too(self):
+        self.assertIn("/tmp/of-play is in no directory", self.sign("{rescue_kit_path: /tmp/of-play}"))
+
+    def sign(self, variables):
         with tempfile.TemporaryDirectory() as home:
             shutil.copytree(COLLECTION, f"{home}/ansible_collections/rescue_kit/node")
-            pathlib.Path(home, "ansible_collections/rescue_kit/node/playbooks/sign.yml").write_text(SIGN)
+            pathlib.Path(home, "ansible_collections/rescue_kit/node/playbooks/sign.yml").write_text(SIGN % variables)
             signer = f"cp1 ansible_connection=local rescue_kit_binary={__file__} rescue_kit_path=/tmp/of-cp1"
             pathlib.Path(home, "hosts.ini").write_text(f"[control_planes]\n{signer}\n[workers]\nw1 rescue_kit_path=/opt/of-w1\n")
             settings = {"ANSIBLE_COLLECTIONS_PATH": home, "HOME": home, "LC_ALL": "C.UTF-8", "PATH": os.environ["PATH"]}
             asked = '{"rescue_kit_requested": {"result": {"files": {"a.csr": ""}}}}'
             words = ["ansible-playbook", "-i", "hosts.ini", "-e", asked, "--start-at-task=Sign the requests", "rescue_kit.node.sign"]
-            ran = subprocess.run(words, cwd=home, env=settings, input="", capture_output=True, text=True, check=False)
-            self.assertIn("/tmp/of-cp1 is in no directory that only root can change", ran.stdout)
+            return subprocess.run(words, cwd=home, env=settings, input="", capture_output=True, text=True, check=False).stdout
 
 
 class CachedFacts(unittest.TestCase):

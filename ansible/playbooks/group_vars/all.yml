@@ -8,9 +8,15 @@ rescue_kit_is_worker: "{{ inventory_hostname not in groups.control_planes }}"
 rescue_kit_etcd_only: "{{ groups.etcd_only | default([]) }}"
 # This control plane signs the requests of workers, and keeps the new keys of a rotation until it ends.
 rescue_kit_first: "{{ rescue_kit_signer | default(groups.control_planes | reject('in', groups.given_up | default([]) + rescue_kit_etcd_only) | first) }}"
-# A task that is delegated to it has the variables of another host.
-rescue_kit_first_binary: "{{ hostvars[rescue_kit_first].rescue_kit_binary | default('rescue-kit') }}"
-rescue_kit_first_path: "{{ hostvars[rescue_kit_first].rescue_kit_path | default('/usr/local/sbin/rescue-kit') }}"
+# A task that is delegated to it has the variables of another host. `hostvars` lacks those of a play, which count for all hosts.
+rescue_kit_first_binary: >-
+  {%- set own = rescue_kit_binary | default('rescue-kit') -%}
+  {%- set is_of_play = own != hostvars[inventory_hostname].rescue_kit_binary | default('rescue-kit') -%}
+  {{ own if is_of_play else hostvars[rescue_kit_first].rescue_kit_binary | default('rescue-kit') }}
+rescue_kit_first_path: >-
+  {%- set usual = '/usr/local/sbin/rescue-kit' -%}
+  {%- set is_of_play = rescue_kit_path | default(usual) != hostvars[inventory_hostname].rescue_kit_path | default(usual) -%}
+  {{ rescue_kit_path if is_of_play else hostvars[rescue_kit_first].rescue_kit_path | default(usual) }}
 # The CA certificates that control planes renewed, if `rescue_kit_flags` has `ca: renew`. A machine of etcd speaks for etcd's CAs only.
 rescue_kit_cas: >-
   {%- set found = namespace(files={}) -%}
