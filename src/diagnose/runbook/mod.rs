@@ -5,6 +5,9 @@
 
 pub mod errors;
 
+use std::sync::LazyLock;
+
+use indexmap::IndexSet;
 use serde::Serialize;
 
 pub use errors::{Entry, matches};
@@ -63,8 +66,10 @@ pub fn spaces() -> Vec<Space> {
 
 /// The page of a code, which must be in capital letters.
 pub fn page(code: &str) -> Option<Page> {
-    let mut pages = spaces().into_iter().flat_map(|space| space.pages);
-    pages.find(|page| page.code == code)
+    // A log can have ten thousand codes.
+    static ALL: LazyLock<Vec<Space>> = LazyLock::new(spaces);
+    let mut pages = ALL.iter().flat_map(|space| &space.pages);
+    pages.find(|page| page.code == code).cloned()
 }
 
 /// Where the repair of an error of another program is described; `None` if the runbook does not know it.
@@ -87,14 +92,10 @@ pub fn is_no_certificate(error: &str) -> bool {
 
 /// The codes in a text, in order and without duplicates. They need not exist.
 pub fn codes(text: &str) -> Vec<String> {
-    let mut found: Vec<String> = Vec::new();
-    for word in text.split(|c: char| !c.is_ascii_alphanumeric()) {
-        let word = word.to_ascii_uppercase();
-        if is_code(&word) && !found.contains(&word) {
-            found.push(word);
-        }
-    }
-    found
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric());
+    let words = words.map(str::to_ascii_uppercase);
+    let codes: IndexSet<String> = words.filter(|word| is_code(word)).collect();
+    codes.into_iter().collect()
 }
 
 /// Whether a word is `RK` and four digits.
