@@ -1012,6 +1012,7 @@ fn the_former_ca_does_not_stay_as_the_issuer_of_the_new_one() {
         rm -r "$runs"; mv earlier "$runs"
         former=$(openssl x509 -in ca.crt -outform der | sha256sum | cut -c -64)
         rk ca rotate drop --from both --check | grep $former
+        rk ca rotate begin etcd-ca --out other --yes; rk ca rotate trust --from other --yes; rk ca rotate sign --from other --yes
         for words in '--from both' '' --check '--output json'; do rk ca rotate drop $words --yes | grep $former; done
         rk ca rotate drop --from new --yes; cmp new/ca.crt "$pki/ca.crt""#;
     with_stick("ext4", script);

@@ -195,11 +195,8 @@ pub(super) fn still_valid<'a>(
 
 /// The issuers that `drop` keeps on a node which has no record of the phase trust. The former CA may have signed the new one.
 pub(super) fn unknown_issuers(rotation: &Rotation, after: &Inventory) -> Vec<Remaining> {
-    // A node that has run the phase trust knows which of its CAs take part.
-    let knows_all = after.authorities.iter().any(|ca| ca.new_key.is_some());
     let is_asked = |ca: &&AuthorityState| {
-        let given = rotation.authorities.get(&ca.id);
-        rotation.phase == Phase::Drop && given.is_some_and(|new| new.is_some() || !knows_all)
+        rotation.phase == Phase::Drop && rotation.authorities.contains_key(&ca.id)
     };
     // A node that has joined again can have the records of earlier rotations.
     let is_recorded = |ca: &AuthorityState| {
