@@ -34,6 +34,18 @@ fn every_command_in_verify_txt_succeeds_on_a_new_audit() {
 }
 
 #[test]
+fn no_command_in_verify_txt_prints_the_escape_sequence_of_a_listed_name() {
+    let audit = Unpacked::of(&cases::rescued("p256"));
+    let forge = r#"name=$(printf './--\033[8m'); touch "$name"
+        sha256sum "$name" | sed 's,\./,,' | cat - SHA256SUMS >list; mv list SHA256SUMS"#;
+    audit.shell(forge).exits(0);
+    for command in audit.commands() {
+        let ran = audit.shell(&command);
+        assert!(!(ran.stdout + &ran.stderr).contains('\x1b'), "{command}");
+    }
+}
+
+#[test]
 fn verify_txt_shows_added_files_and_links() {
     let audit = Unpacked::of(&cases::rescued("p256"));
     let [.., added, _] = &audit.commands()[..] else {

@@ -190,6 +190,19 @@ fn the_commands_in_contents_txt_work_with_the_files_of_the_kit() {
 }
 
 #[test]
+fn no_command_in_contents_txt_prints_the_escape_sequence_of_a_listed_name() {
+    let bench = Bench::new();
+    let kit = bench.signed("kit");
+    let forge = r#"name=$(printf '\033[8m rescue-kit'); touch "$name"; sha256sum "$name" >>SHA256SUMS; echo changed >"$name""#;
+    other("sh", &["-ec", forge], &kit).exits(0);
+    let list = fs::read_to_string(kit.join("CONTENTS.txt")).unwrap();
+    for command in &commands(&list, "Is it whole")[..4] {
+        let ran = other("sh", &["-ec", command], &kit);
+        assert!(!(ran.stdout + &ran.stderr).contains('\x1b'), "{command}");
+    }
+}
+
+#[test]
 fn two_builds_are_identical() {
     let bench = Bench::new();
     let (one, two) = (faces(&bench.signed("one")), faces(&bench.signed("two")));

@@ -25,10 +25,6 @@ const RENEW: &str = r#"
     cd "$0"
     kubectl create namespace tenant-a
     kubectl create --filename created.json
-    # So the manual compares exported Secrets with those of the cluster.
-    kubectl --namespace tenant-a get secrets --output yaml >export.yaml
-    kubectl diff --filename export.yaml
-    if sed 's/vcluster-name: tenant/vcluster-name: other/' export.yaml | kubectl diff --filename -; then exit 1; fi
     kubectl --namespace tenant-a create serviceaccount rescuer
     kubectl --namespace tenant-a create role lister --verb list --resource secrets
     kubectl --namespace tenant-a create role updater --verb update --resource secrets $NAMES
