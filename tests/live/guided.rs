@@ -6,11 +6,13 @@ use crate::pty::{CONSOLE, Key, Terminal};
 
 /// Starts the guided rescue in a node.
 pub(crate) fn guide(lab: &ControlPlane, node: &str) -> Terminal {
-    Terminal::start(
-        CONSOLE,
-        &[LAB, "exec", &lab.name(), node, "--", BINARY],
-        &[],
-    )
+    // These say where the lab has its clusters.
+    let names = ["HOME", "RESCUE_KIT_CACHE", "XDG_CACHE_HOME"];
+    let values = names.map(|name| std::env::var(name).unwrap_or_default());
+    let env = names.into_iter().zip(values.iter().map(String::as_str));
+    let env: Vec<_> = env.filter(|(_, value)| !value.is_empty()).collect();
+    let words = [LAB, "exec", &lab.name(), node, "--", BINARY];
+    Terminal::start(CONSOLE, &words, &env)
 }
 
 /// Answers each question when it is asked.
