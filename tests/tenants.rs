@@ -301,6 +301,38 @@ fn a_kubeconfig_of_a_tenant_opens_neither_the_store_nor_other_secrets() {
     }
 }
 
+/// The store has a second CA, and the tenant's kubeconfig names the store's file as its CA.
+#[test]
+fn no_ca_is_taken_out_of_the_store_nor_out_of_a_tenants_copy() {
+    let node = exported("kamaji", "expired");
+    let before = unpacked(&node.root);
+    let read = |name: &str| fs::read(before.path().join(name)).unwrap();
+    let own = read("etcd-certs/ca.crt");
+    let both = [own.clone(), read("tenant-ca/ca.crt")].concat();
+    let conf = read("tenant-scheduler-kubeconfig/scheduler.conf");
+    let lines = String::from_utf8(conf.clone()).unwrap();
+    let line = lines.lines().find(|line| line.contains("authority-data"));
+    let named = lines.replace(
+        line.unwrap(),
+        "    certificate-authority: /etcd-certs/ca.crt",
+    );
+    for file in ["datastore.yaml", "secrets.yaml"] {
+        let text = String::from_utf8(node.read(file)).unwrap();
+        let text = text.replace(&STANDARD.encode(&own), &STANDARD.encode(&both));
+        node.write(
+            file,
+            text.replace(&STANDARD.encode(&conf), &STANDARD.encode(&named)),
+        );
+    }
+    let store = node.read("datastore.yaml");
+    node.run(&["run", "--yes", "--skip", "scheduler.conf"])
+        .exits(0);
+    assert!(node.read("datastore.yaml") == store);
+    let after = unpacked(&node.root);
+    let copy = after.path().join("tenant-datastore-certificate/ca.crt");
+    assert!(fs::read(copy).unwrap() == both);
+}
+
 /// Anybody can put a tenant's label on another Secret, whose values `kubectl replace` would change.
 #[test]
 fn a_secret_with_the_label_of_a_tenant_and_another_name_is_refused() {

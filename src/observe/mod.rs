@@ -280,6 +280,8 @@ fn copies(
     let kubeconfigs = credentials
         .iter()
         .filter_map(|credential| credential.kubeconfig.as_ref());
+    // That of a tenant could name a value in any Secret.
+    let kubeconfigs = kubeconfigs.filter(|_| profile.secrets.is_none());
     let named = kubeconfigs.filter_map(|kubeconfig| kubeconfig.ca_file.clone());
     let known = profile.authority.values();
     let known = known.flat_map(|ca| ca.at.copies.iter().chain(&ca.at.signing));
@@ -341,7 +343,7 @@ fn copies(
         {
             authority.crowded.push(authority.cert_path.clone());
         }
-        let (signing, external) = (&authority.signing, authority.external);
+        let (signing, external) = (&authority.signing, rule.external);
         authority
             .crowded
             .retain(|path| !external && (!rotates || signing.contains(path)));

@@ -39,7 +39,7 @@ const OF_SERVERS: &str =
     "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
 
 /// Any tenant can freeze his copy, so the hint for it must not lead to `drop`, which could lock out workers during the next rotation.
-const OF_TENANT: &str = "if `rescue-kit ca rotate` shows that CA on no control plane, delete that config map, which Kubernetes then makes again";
+const OF_TENANT: &str = "once all control planes have dropped it, delete that config map and its finalizers; Kubernetes makes it again";
 const IN_ROTATION: &str =
     "the last phase of the present rotation removes it, too: rescue-kit ca rotate";
 
