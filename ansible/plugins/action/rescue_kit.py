@@ -1,4 +1,4 @@
-"""Runs rescue-kit on a node, which needs a shell, tar and base64, but no Python."""
+"""Runs rescue-kit on a node, which needs a shell, tar, find and coreutils or busybox, but no Python."""
 
 from __future__ import annotations
 

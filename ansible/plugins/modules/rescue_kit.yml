@@ -2,7 +2,7 @@ DOCUMENTATION:
   module: rescue_kit
   short_description: Run rescue-kit on a node
   description:
-    - Runs a command of rescue-kit on a node, and returns its JSON output. The node needs a shell, tar and base64, but no Python.
+    - Runs a command of rescue-kit on a node, and returns its JSON output. The node needs a shell, tar, find and coreutils or busybox, but no Python.
     - Commands that change a running node run as the service C(rescue-kit.service), so a lost connection does not end them. The next task
       waits for that service.
     - If an earlier run stopped half-way, because the node lost its power, that run is finished first.
