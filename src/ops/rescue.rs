@@ -661,6 +661,7 @@ fn conclude(
         run: name.to_owned(),
         path: run.dir.path(),
         may_undo: end == RunEnd::Done
+            && apply::has_replaced(&run)
             && outage::of_rollback(&run, &target.disk, &seen.after, &target.profile)
                 .is_ok_and(|outage| outage.is_none()),
         elapsed_ms: run.elapsed_ms(),

@@ -110,9 +110,9 @@ pub fn is_applied(target: &Target, plan: &Plan) -> Result<bool, StoreError> {
 
 /// The run that `rollback` undoes if none is named: the unfinished one, or else the newest.
 ///
-/// Passes over runs that an operator has rolled back, so that repeated rollbacks go back run by run. Refuses if a run that failed is
-/// newer than the one to undo: the operator may have that run in mind, and undoing the older one could bring back expired
-/// certificates.
+/// Passes over runs that an operator has rolled back, so that repeated rollbacks go back run by run. Refuses if a run that failed or
+/// replaced no file is newer than the one to undo: the operator may have that run in mind, and undoing the older one could bring back
+/// expired certificates.
 pub fn run_to_undo(target: &Target) -> Result<String, RescueError> {
     let mut newest = None;
     for name in run_names(target)?.into_iter().rev() {
@@ -139,7 +139,7 @@ pub fn run_to_undo(target: &Target) -> Result<String, RescueError> {
                 Some(newest) => Err(RescueError::Older { newest, run: name }),
             };
         }
-        if !is_done && !journal::is_rolled_back_by_operator(run.records()) {
+        if !journal::is_rolled_back_by_operator(run.records()) {
             newest.get_or_insert(name);
         }
     }

@@ -298,13 +298,27 @@ fn rollback_does_not_undo_the_phase_before_a_rotation_phase_that_died() {
 }
 
 #[test]
+fn rollback_does_not_take_a_rescue_for_the_later_run_that_replaced_no_file() {
+    let node = crate::cases::rescued("p256");
+    let out = node.root.with_file_name("jane.conf");
+    let out = out.to_str().unwrap();
+    node.run(&["kubeconfig", "user", "--client-name", "jane", "--out", out])
+        .exits(0);
+    let before = node.snapshot();
+    node.run(&["rollback", "--yes"])
+        .exits(5)
+        .says("replaced no file");
+    assert_same(&before, &node.snapshot());
+}
+
+#[test]
 fn rollback_undoes_an_older_run_only_by_name() {
     let (first, good) = dead_while_preparing();
     let before = first.snapshot();
     first
         .run(&["rollback", "--yes"])
         .exits(5)
-        .says("failed before it changed anything, or was rolled back")
+        .says("replaced no file, or was rolled back")
         .says(&format!(
             "hint: to undo the run before it: rescue-kit rollback {good}"
         ));

@@ -98,6 +98,13 @@ fn the_request_of_another_node_is_approved_only_as_it_was_shown() {
         .says("is a name of a control plane");
     assert_eq!(field(".status.conditions"), "");
     approve(&ask("w8")).exits(3).says("it also asks for w8");
-    approve(&ask("w9")).ok().says("was approved for w9");
+    lab.kit("cp1", &["run", "--yes", "--only", "admin.conf", "--all"])
+        .ok();
+    let approved = approve(&ask("w9")).ok().says("was approved for w9");
     lab.wait("certificate", || !field(".status.certificate").is_empty());
+    // No rollback takes an approval back, and the operator does not mean the renewal before it.
+    assert!(!approved.stdout.contains("rollback"), "{}", approved.stdout);
+    lab.kit("cp1", &["rollback", "--yes"])
+        .exits(5)
+        .says("replaced no file");
 }

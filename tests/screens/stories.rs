@@ -89,11 +89,6 @@ pub(super) const STORIES: [Story; 6] = [
                 "rescue-kit --root node kubeconfig list",
                 0,
             ),
-            scene(
-                "kubeconfig-user",
-                "rescue-kit --root node kubeconfig user --client-name jane --org dev --out jane.conf",
-                0,
-            ),
             scene("profile-detect", "rescue-kit --root node profile detect", 0),
             scene(
                 "rollback-check",
@@ -101,6 +96,11 @@ pub(super) const STORIES: [Story; 6] = [
                 0,
             ),
             scene("rollback", "rescue-kit --root node rollback --yes", 0),
+            scene(
+                "kubeconfig-user",
+                "rescue-kit --root node kubeconfig user --client-name jane --org dev --out jane.conf",
+                0,
+            ),
             scene(
                 "runs-pruned",
                 "rescue-kit --root node runs prune --keep 0",
