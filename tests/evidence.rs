@@ -48,7 +48,7 @@ fn no_command_in_verify_txt_prints_the_escape_sequence_of_a_listed_name() {
 #[test]
 fn verify_txt_shows_added_files_and_links() {
     let audit = Unpacked::of(&cases::rescued("p256"));
-    let [.., added, _] = &audit.commands()[..] else {
+    let [added, ..] = &audit.commands()[..] else {
         panic!("too few commands");
     };
     let others = || {
@@ -100,7 +100,7 @@ fn no_command_in_verify_txt_shows_the_true_signer_for_a_forgery() {
         let read = format!("forged=$(cat {keys}/forged); true=$(cat {keys}/true)");
         let write = format!("{read}; printf {line} > allowed_signers");
         audit.shell(&write).exits(0);
-        for command in &commands[..4] {
+        for command in &commands[1..6] {
             let ran = audit.shell(command).exits(0);
             assert!(!ran.stdout.contains(signer), "{command}: {}", ran.stdout);
         }
@@ -182,14 +182,15 @@ fn a_changed_byte_in_any_file_fails_a_command_in_verify_txt() {
         let at = bad.len() / 2;
         bad[at] = if bad[at] == b'A' { b'B' } else { b'A' };
         fs::write(&path, &bad).unwrap();
-        let failed: Vec<usize> = (0..3)
+        let failed: Vec<usize> = [1, 2, 5]
+            .into_iter()
             .filter(|i| audit.shell(&commands[*i]).code != 0)
             .collect();
         let expected: &[usize] = match file.as_str() {
-            "SHA256SUMS" => &[0, 1, 2],
+            "SHA256SUMS" => &[1, 2, 5],
             "SHA256SUMS.sig" | "signer.pub" => &[1],
             "SHA256SUMS.sshsig" | "allowed_signers" => &[2],
-            _ => &[0],
+            _ => &[5],
         };
         assert_eq!(failed, expected, "{file}");
         fs::write(&path, &good).unwrap();
