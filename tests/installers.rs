@@ -202,6 +202,13 @@ fn k3s_renews_its_certificates_itself_and_takes_cas_from_a_directory() {
         .exits(5)
         .says("can be changed by user 1000");
     std::os::unix::fs::chown(&theirs, Some(0), Some(0)).unwrap();
+    // He could also add a key for tokens, which the server takes.
+    let chmod = |mode| other("chmod", &[mode, &format!("{out}/tls")], &node.root).exits(0);
+    chmod("1777");
+    node.run(&["ca", "stage", "--out", &out])
+        .exits(5)
+        .says("can be changed by");
+    chmod("700");
     let broken = format!("{out}/tls/server-ca.key");
     fs::copy(format!("{out}/tls/client-ca.key"), &broken).unwrap();
     node.run(&["ca", "stage", "--out", &out])

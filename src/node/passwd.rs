@@ -11,12 +11,18 @@ pub struct Account {
     pub uid: u32,
     /// The primary group.
     pub gid: u32,
-    /// An absolute path.
     pub home: PathBuf,
 }
 
-/// All users with a home directory. Skips invalid lines.
+/// All users with a home directory, which is an absolute path other than `/`.
 pub fn accounts(text: &[u8]) -> Vec<Account> {
+    let mut users = everybody(text);
+    users.retain(|one| one.home.is_absolute() && one.home.parent().is_some());
+    users
+}
+
+/// Skips invalid lines.
+fn everybody(text: &[u8]) -> Vec<Account> {
     let text = String::from_utf8_lossy(text);
     let account = |line: &str| {
         let fields: Vec<&str> = line.split(':').collect();
@@ -24,8 +30,7 @@ pub fn accounts(text: &[u8]) -> Vec<Account> {
             return None;
         };
         let (uid, gid, home) = (uid.parse().ok()?, gid.parse().ok()?, PathBuf::from(home));
-        let fits = !name.is_empty() && home.is_absolute() && home.parent().is_some();
-        fits.then(|| Account {
+        (!name.is_empty()).then(|| Account {
             name: (*name).to_owned(),
             uid,
             gid,
@@ -37,7 +42,7 @@ pub fn accounts(text: &[u8]) -> Vec<Account> {
 
 /// Whether a user is the only member of his primary group (`group(5)`). For one of a directory service, only equal numbers suggest it.
 pub fn is_alone(passwd: &[u8], group: &[u8], (uid, gid): (u32, u32)) -> bool {
-    let mut users = accounts(passwd);
+    let mut users = everybody(passwd);
     users.retain(|one| one.gid == gid);
     let is_own = |name: &str| name.is_empty() || users.iter().any(|one| one.name == name);
     let has_others = |line: &str| match line.split(':').collect::<Vec<_>>()[..] {
@@ -51,11 +56,8 @@ pub fn is_alone(passwd: &[u8], group: &[u8], (uid, gid): (u32, u32)) -> bool {
 
 /// The number of a user, who may have no home.
 pub fn uid(text: &[u8], name: &str) -> Option<u32> {
-    let text = String::from_utf8_lossy(text);
-    let line = text
-        .lines()
-        .find(|line| line.split(':').next() == Some(name))?;
-    line.split(':').nth(2)?.parse().ok()
+    let mut users = everybody(text).into_iter();
+    users.find(|one| one.name == name).map(|one| one.uid)
 }
 
 #[cfg(test)]
@@ -77,7 +79,7 @@ mod tests {
 
     #[test]
     fn a_group_is_a_users_own_only_without_other_members() {
-        let passwd = b"a:x:1500:1501::/home/a:\nb:x:1600:2000::/home/b:\nc:x:1700:3000::/home/c:\nd:x:1800:3000::/home/d:";
+        let passwd = b"a:x:1500:1501::/home/a:\nb:x:1600:2000::/home/b:\nc:x:1700:3000::/home/c:\nd:x:1800:3000::/:";
         let group = b"a:x:1501:a\nteam:x:2000:a";
         let is = |own| is_alone(passwd, group, own);
         assert!(is((1500, 1501)) && is((9000, 9000)));

@@ -78,6 +78,12 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
             sha256: None,
         });
     }
+    // The server also takes files that rescue-kit does not write, such as the key for tokens.
+    let host = Disk::open(Path::new("/"))?;
+    let directories = files.iter().filter_map(|made| made.path.parent());
+    for directory in directories.chain([out]) {
+        host.refuse_others_in(&absolute(directory))?;
+    }
     let force = if is_forced { " --force" } else { "" };
     let take = format!("{} {}{force}", software.rotate_ca, out.display());
     Ok(Staged {
@@ -136,7 +142,7 @@ fn check(
 ) -> Result<(Cert, bool), CaError> {
     let host = Disk::open(Path::new("/"))?;
     for path in [cert, key] {
-        host.refuse_others(&std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf()))?;
+        host.refuse_others(&absolute(path))?;
     }
     let unfit = |why: &str| CaError::NoAnchor {
         path: cert.to_path_buf(),
@@ -184,9 +190,12 @@ fn private_key(path: &Path, pem: &[u8]) -> Result<PrivateKey, CaError> {
 }
 
 fn read(disk: &Disk, path: &Path) -> Result<Zeroizing<Vec<u8>>, CaError> {
-    let at = std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf());
-    match disk.read(&Place::File(at))? {
+    match disk.read(&Place::File(absolute(path)))? {
         Observed::Present((_, Blob::File(text))) => Ok(text),
         _ => Err(CaError::Unreadable(path.to_path_buf())),
     }
+}
+
+fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf())
 }
