@@ -408,6 +408,16 @@ impl AuthorityState {
             .collect()
     }
 
+    /// Whether a run has added a new CA, or the file has two CAs of which neither issued the other, as on a node that joined meanwhile.
+    pub fn is_rotating(&self) -> bool {
+        let all = self.chain.present().map_or(&[][..], Vec::as_slice);
+        let is_issuer = |ca: &Cert| {
+            let mut below = all.iter().filter(|cert| !cert.self_issued());
+            below.any(|cert| cert.issuer == ca.subject)
+        };
+        self.new_key.is_some() || all.iter().filter(|ca| !is_issuer(ca)).count() > 1
+    }
+
     /// Whether the key of a tenant's CA is in a Secret of the management cluster, and signs for other tenants, too.
     pub fn is_shared(&self, inventory: &Inventory) -> bool {
         inventory.facts.first("fact:tenant").is_some()

@@ -470,6 +470,35 @@ fn a_ca_that_a_rollback_left_in_the_api_is_noticed_and_removed() {
 }
 
 #[test]
+fn the_hint_replaces_a_copy_that_a_tenant_froze() {
+    const FREEZE: &str = r#"export KUBECONFIG=/etc/kubernetes/admin.conf; kubectl create namespace tenant
+        kubectl -n tenant wait --for=create configmap/kube-root-ca.crt
+        kubectl -n tenant patch configmap kube-root-ca.crt -p '{"immutable":true,"metadata":{"finalizers":["a.lab/keep"]}}'"#;
+    let lab = ControlPlane::one();
+    begin(&lab, &["ca"]);
+    let new = lab.shell("cp1", &format!("cat {NEW}/ca.crt"));
+    turn(&lab, "cp1", "trust").ok();
+    lab.shell("cp1", FREEZE);
+    lab.kit("cp1", &["rollback", "--yes"])
+        .says("tenant/kube-root-ca.crt");
+    let said = lab.kit("cp1", &["verify"]).exits(3).stdout;
+    let words: Vec<&str> = said
+        .split_whitespace()
+        .filter(|word| *word != "\\")
+        .collect();
+    let said = words.join(" ");
+    let (_, hint) = said.rsplit_once("that copy again: ").unwrap();
+    for command in hint.split(", then: ") {
+        lab.shell(
+            "cp1",
+            &format!("KUBECONFIG=/etc/kubernetes/admin.conf {command}"),
+        );
+    }
+    assert_forgotten(&lab, &["cp1"], &new);
+    lab.kit("cp1", &["verify"]).ok();
+}
+
+#[test]
 fn drop_fails_without_a_quorum_also_if_the_files_are_done() {
     let lab = ControlPlane::three();
     leave_a_ca_in_the_api(&lab);

@@ -7,11 +7,13 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use crate::host::kube::{Kube, KubeError};
+use crate::node::inventory::AuthorityState;
 use crate::node::live_state::{Check, CheckKind};
 use crate::observe::clients::{Access, with_causes};
 use crate::pki::anchor::{Anchors, Copied};
 use crate::pki::cert::Cert;
 use crate::pki::digest::Digest;
+use crate::pki::name::quoted;
 
 /// Kinds of API objects with a `caBundle`, and the field that contains it.
 const LISTS: [(&str, &str); 4] = [
@@ -38,8 +40,6 @@ const OF_PODS: &str = "/api/v1/configmaps?fieldSelector=metadata.name%3Dkube-roo
 const OF_SERVERS: &str =
     "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
 
-/// Any tenant can freeze his copy, so the hint for it must not lead to `drop`, which could lock out workers during the next rotation.
-const OF_TENANT: &str = "once all control planes have dropped it, delete that config map and its finalizers; Kubernetes makes it again";
 const IN_ROTATION: &str =
     "the last phase of the present rotation removes it, too: rescue-kit ca rotate";
 
@@ -74,6 +74,8 @@ pub(crate) struct Copy {
     /// The path of the object and the JSON merge patch that updates it; `None` if a component updates it.
     pub(crate) patch: Option<(String, Value)>,
     pub(crate) by: Writer,
+    /// The namespace, if the copy is one that a tenant can freeze.
+    tenant: Option<String>,
 }
 
 /// Whether the API refused a request for the copy that says whose clients aggregated servers and controllers let in.
@@ -85,7 +87,7 @@ pub(crate) fn is_about_clients(error: &KubeError) -> bool {
 pub(crate) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
     let (copies, complete) = all(access, kube, &access.inventory.unwanted_keys());
     let mut cas = access.inventory.authorities.iter();
-    let is_rotating = cas.any(|ca| ca.new_key.is_some());
+    let is_rotating = cas.any(AuthorityState::is_rotating);
     health.extend(copies.iter().map(|copy| check(copy, is_rotating)));
     if let Err(error) = complete {
         let why = with_causes(&error);
@@ -100,10 +102,10 @@ fn check(copy: &Copy, is_rotating: bool) -> Check {
         Copied::Former => {
             let failure = "still trusts a CA that this node has dropped".to_owned();
             let check = Check::new(CheckKind::Dropped, subject, Some(failure));
-            match (by, is_rotating) {
-                (Writer::ControllerManager, _) => check.with_hint(OF_TENANT),
-                (_, true) => check.with_hint(IN_ROTATION),
-                _ => check,
+            match &copy.tenant {
+                Some(namespace) => check.with_hint(to_replace_in(namespace)),
+                None if is_rotating => check.with_hint(IN_ROTATION),
+                None => check,
             }
         },
         Copied::Outdated => {
@@ -115,6 +117,15 @@ fn check(copy: &Copy, is_rotating: bool) -> Check {
             Check::unchecked(CheckKind::Copy, subject, why)
         },
     }
+}
+
+/// The hint for a tenant's copy must not lead to `drop`, which could lock out workers during the next rotation.
+fn to_replace_in(namespace: &str) -> String {
+    let copy = format!("-n {} configmap kube-root-ca.crt", quoted(namespace));
+    format!(
+        "once all control planes have dropped it, let Kubernetes make that copy again: \
+         kubectl patch {copy} --type=merge -p '{{\"metadata\":{{\"finalizers\":null}}}}', then: kubectl delete {copy}"
+    )
 }
 
 /// The API objects that contain a CA certificate, compared with the CA files as they are now, and the first error: the others are found
@@ -163,6 +174,7 @@ fn of_pods(kube: &Kube, anchors: &Anchors) -> Result<Option<Copy>, KubeError> {
         state,
         patch: None,
         by: Writer::ControllerManager,
+        tenant: Some(namespace),
     }))
 }
 
@@ -193,6 +205,7 @@ fn of_servers(kube: &Kube, anchors: &Anchors) -> Result<Option<Copy>, KubeError>
         state,
         patch: (!change.is_empty()).then(|| (OF_SERVERS.to_owned(), patch)),
         by: Writer::ApiServer,
+        tenant: None,
     }))
 }
 
@@ -218,6 +231,7 @@ fn cluster_info(kube: &Kube, anchors: &Anchors) -> Result<Option<Copy>, KubeErro
         patch: (state != Copied::Same && !updated.is_empty())
             .then(|| (path.to_owned(), json!({ "data": { "kubeconfig": new } }))),
         by: Writer::Kubeadm,
+        tenant: None,
     }))
 }
 
@@ -243,6 +257,7 @@ fn with_bundle(path: &str, object: &Value, member: &str, anchors: &Anchors) -> O
         state,
         patch: (state != Copied::Same).then(|| (format!("{path}/{name}"), change)),
         by: Writer::Installer,
+        tenant: None,
     })
 }
 
@@ -308,6 +323,7 @@ mod tests {
                 state: Copied::Former,
                 patch: None,
                 by,
+                tenant: (by == Writer::ControllerManager).then(String::new),
             };
             // Without a hint of its own, the check gets that to run `drop`.
             let hint = check(&copy, is_rotating).hint;
