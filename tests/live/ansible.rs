@@ -312,6 +312,16 @@ fn an_interrupted_rescue_is_finished_first() {
         // There is one run, so nothing was done twice.
         assert_eq!(controller.operators(node).len(), 1, "{node}");
     }
+    // The control plane signs for the worker, although it is left out.
+    fs::remove_dir_all(controller.home.path().join("audits")).unwrap();
+    let all = r#"{"rescue_kit_request": {"all": true}}"#;
+    controller
+        .play("rescue", &["--limit", "w1", "-e", all])
+        .exits(0);
+    assert_eq!(
+        ["cp1", "w1"].map(|node| controller.operators(node).len()),
+        [1, 2]
+    );
 }
 
 #[test]

@@ -89,7 +89,7 @@ class ActionModule(ActionBase):
     def run(self, tmp=None, task_vars=None):
         result = super().run(tmp, task_vars)
         self.options = self.validate_argument_spec(ARGUMENTS)[1]
-        self.host = task_vars["inventory_hostname"]
+        self.host = self._task.delegate_to or task_vars["inventory_hostname"]
         refuse_facts(task_vars)
         command, flags = self.options["command"], self.options["flags"]
         # A condition of the task would put the requests of all nodes together once more, which takes seconds for hundreds.
