@@ -333,6 +333,41 @@ fn no_ca_is_taken_out_of_the_store_nor_out_of_a_tenants_copy() {
     assert!(fs::read(copy).unwrap() == both);
 }
 
+/// An etcd outside of the cluster can have one CA for its servers and one for its clients.
+#[test]
+fn no_ca_is_taken_out_of_a_bundle_that_no_controller_manager_signs_with() {
+    let node = exported("cluster-api", "expired");
+    let before = unpacked(&node.root);
+    let read = |name: &str| fs::read(before.path().join(name)).unwrap();
+    let own = read("tenant-etcd/tls.crt");
+    let both = [own.clone(), read("tenant-proxy/tls.crt")].concat();
+    let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
+    let (own, both) = (STANDARD.encode(own), STANDARD.encode(both));
+    node.write("secrets.yaml", text.replace(&own, &both));
+    node.run(&["run", "--yes"]).exits(0);
+    assert!(
+        String::from_utf8(node.read("secrets.yaml"))
+            .unwrap()
+            .contains(&both)
+    );
+}
+
+/// `kubectl replace` would put it into the management cluster.
+#[test]
+fn no_hint_asks_for_the_key_of_a_ca_in_a_secret() {
+    let node = exported("cluster-api", "expired");
+    let key = fs::read(unpacked(&node.root).path().join("tenant-ca/tls.key")).unwrap();
+    let key = STANDARD.encode(key);
+    let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
+    let rest = text
+        .split_inclusive('\n')
+        .filter(|line| !line.contains(&key));
+    node.write("secrets.yaml", rest.collect::<String>());
+    node.run(&["run", "--yes"])
+        .exits(5)
+        .says("hint: rescue-kit csr generate");
+}
+
 /// Anybody can put a tenant's label on another Secret, whose values `kubectl replace` would change.
 #[test]
 fn a_secret_with_the_label_of_a_tenant_and_another_name_is_refused() {

@@ -325,8 +325,6 @@ fn copies(
             reader.bytes(&path)?;
         }
     }
-    // Where a CA can be rotated, only some files must hold a single certificate.
-    let rotates = profile.secrets.as_ref().is_none_or(|kind| kind.rotates);
     for authority in authorities {
         let Some(rule) = profile.authority.get(&authority.id) else {
             continue;
@@ -334,7 +332,7 @@ fn copies(
         let filled = |copy: &String| source::filled(copy, profile, facts).map(PathBuf::from);
         let signing = rule.at.signing.iter().filter_map(filled);
         authority.signing = signing
-            .filter(|path| authority.copies.contains(path))
+            .filter(|path| *path == authority.cert_path || authority.copies.contains(path))
             .collect();
         if authority
             .chain
@@ -343,10 +341,11 @@ fn copies(
         {
             authority.crowded.push(authority.cert_path.clone());
         }
-        let (signing, external) = (&authority.signing, rule.external);
+        // Without the key, no controller manager signs with that file.
+        let (signing, signs) = (&authority.signing, authority.key != Observed::Absent);
         authority
             .crowded
-            .retain(|path| !external && (!rotates || signing.contains(path)));
+            .retain(|path| signs && signing.contains(path));
         let Some(key) = authority.key.present() else {
             continue;
         };

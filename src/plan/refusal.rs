@@ -50,8 +50,8 @@ pub(super) fn why_unable_to_sign(
             };
             (Code::CaExpired, about(cert, text), remedy)
         },
-        // No hint may ask for a key in a place that another account has prepared.
-        Defect::KeyMissing if authority.may_be_planted => (
+        // No hint may ask for a key in a place that another account has prepared, or that is applied to a management cluster.
+        Defect::KeyMissing if authority.may_be_planted || inventory.scope == Scope::Secrets => (
             Code::CaKeyMissing,
             about(key, text),
             Remedy::RequestCertificates,

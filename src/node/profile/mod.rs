@@ -181,7 +181,7 @@ pub struct AuthorityAt {
     /// Further files with the same certificate, besides those that flags and kubeconfigs name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<String>,
-    /// Files that hold the certificate of the CA that signs and no other, also while `cert` and the copies hold two.
+    /// Files that hold the certificate of the CA that signs and no other, also while the copies hold two.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub signing: Vec<String>,
     /// Copies of the key.
