@@ -141,7 +141,8 @@ impl Manifest {
             let packed = new.map(|new| Zeroizing::new(STANDARD.encode(new)));
             let change = match (data.entry(key), &packed) {
                 (Some((name, value)), Some(new)) => splice::replace(&self.text, name, value, new),
-                (None, Some(new)) => splice::insert(&self.text, data, key, new),
+                (None, Some(new)) if is_name(key) => splice::insert(&self.text, data, key, new),
+                (None, Some(_)) => Err("its name is not a plain one"),
                 (_, None) => splice::remove(data, key),
             };
             changes.push(change.map_err(|why| fixed(key, why))?);

@@ -110,6 +110,7 @@ fn adds_a_value_and_removes_it_again() {
         assert_eq!(value.as_slice(), b"new");
         assert_eq!(with(&new, "added", None).unwrap(), text);
     }
+    assert!(with(LIST, "~", Some(b"new")).is_err());
     let last = with(LIST, "ca.key", None).unwrap();
     assert_eq!(parse(&last).secrets()[0].keys, ["ca.crt"]);
     let error = with(json, "z", None).unwrap_err();
