@@ -658,19 +658,18 @@ impl OnNode<'_> {
         )
     }
 
-    /// The first copy in an API object that does not contain the new CA, or that could not be checked.
+    /// The copies in API objects that do not contain the new CA, or that could not be checked. A tenant's must not hide the others.
     fn lacking_copies(&self) -> Option<String> {
         let live = self.inventory.live.as_ref()?;
-        let mut checks = live
-            .health
-            .iter()
-            .filter(|check| check.kind == CheckKind::Copy);
-        checks.find_map(|check| match &check.outcome {
+        let checks = live.health.iter();
+        let checks = checks.filter(|check| check.kind == CheckKind::Copy);
+        let lacking = checks.filter_map(|check| match &check.outcome {
             Outcome::Pass => None,
             Outcome::Fail(why) | Outcome::Unchecked(why) => {
                 Some(format!("{} {why}", check.subject))
             },
-        })
+        });
+        lacking.reduce(|all, one| format!("{all}; {one}"))
     }
 
     fn has_text(&self, path: &Path, text: &str) -> bool {
