@@ -208,7 +208,13 @@ fn k3s_renews_its_certificates_itself_and_takes_cas_from_a_directory() {
     node.run(&["ca", "stage", "--out", &out])
         .exits(5)
         .says("can be changed by");
+    let planted = format!("{out}/tls/service.key");
+    fs::write(&planted, "").unwrap();
+    std::os::unix::fs::chown(&planted, Some(1000), None).unwrap();
     chmod("700");
+    node.run(&["ca", "stage", "--out", &out])
+        .exits(5)
+        .says("service.key can be changed by user 1000");
     let broken = format!("{out}/tls/server-ca.key");
     fs::copy(format!("{out}/tls/client-ca.key"), &broken).unwrap();
     node.run(&["ca", "stage", "--out", &out])

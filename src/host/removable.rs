@@ -276,7 +276,11 @@ fn is_image_of_user(entry: &Path) -> bool {
     // In a container, the file cannot be found: then it belongs to the host.
     let path = image.strip_suffix(b"\n").unwrap_or(&image);
     path.ends_with(b" (deleted)")
-        || fs::metadata(OsStr::from_bytes(path)).is_ok_and(|meta| meta.uid() != 0)
+        || match fs::metadata(OsStr::from_bytes(path)) {
+            Ok(meta) => meta.uid() != 0,
+            // Its owner can put something in the way, such as a file system of his own.
+            Err(error) => error.kind() != std::io::ErrorKind::NotFound,
+        }
 }
 
 #[cfg(test)]

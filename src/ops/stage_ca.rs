@@ -78,12 +78,10 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
             sha256: None,
         });
     }
-    // The server also takes files that rescue-kit does not write, such as the key for tokens.
-    let host = Disk::open(Path::new("/"))?;
     let directories = files.iter().filter_map(|made| made.path.parent());
-    for directory in directories.chain([out]) {
-        host.refuse_others_in(&absolute(directory))?;
-    }
+    directories
+        .chain([out])
+        .try_for_each(refuse_files_of_others)?;
     let force = if is_forced { " --force" } else { "" };
     let take = format!("{} {}{force}", software.rotate_ca, out.display());
     Ok(Staged {
@@ -91,6 +89,16 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
         next: [take, software.restart.clone()],
         token: own.join("token"),
     })
+}
+
+/// The server also takes files that rescue-kit does not write, such as the key for tokens.
+fn refuse_files_of_others(directory: &Path) -> Result<(), CaError> {
+    let (host, directory) = (Disk::open(Path::new("/"))?, absolute(directory));
+    host.refuse_others_in(&directory)?;
+    for (name, _) in host.list(&directory)? {
+        host.refuse_others(&directory.join(name))?;
+    }
+    Ok(())
 }
 
 /// Writes the CA's renewed certificate, followed by the old ones, and its key.

@@ -49,6 +49,14 @@ fn new_keys_are_not_written_to_a_stick_however_it_is_named() {
 }
 
 #[test]
+fn an_image_whose_file_cannot_be_seen_counts_as_a_stick() {
+    let script = r"umount stick; mkdir -p his/in; mv image his/in; mount -o loop his/in/image stick
+        mount -t tmpfs none his; touch his/in
+        refused removable ca rotate begin --out stick/new --yes";
+    with_stick("ext4", script);
+}
+
+#[test]
 fn no_link_on_a_stick_is_followed() {
     let script = r#"ln -s "$pki" stick/folder; ln -s "$pki/ca.key" stick/file
         for words in 'inspect --from stick/folder' 'ca export --out stick/folder/new' 'plan --out stick/folder/plan' \
