@@ -10,7 +10,7 @@ use std::thread;
 
 use rustix::fs::{AtFlags, FileType, Stat, fstat, major, minor, statat};
 use rustix::io::Errno;
-use rustix::process::{Gid, Uid, geteuid, getgid, getuid};
+use rustix::process::{DumpableBehavior, Gid, Uid, geteuid, getgid, getuid, set_dumpable_behavior};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 
 use super::attributes::{Writer, acl_writer};
@@ -52,7 +52,9 @@ impl Rights {
         let become_user = || {
             set_thread_groups(&[])?;
             set_thread_res_gid(None::<Gid>, Gid::from_raw(gid), None::<Gid>)?;
-            set_thread_res_uid(None::<Uid>, Uid::from_raw(uid), None::<Uid>)
+            set_thread_res_uid(None::<Uid>, Uid::from_raw(uid), None::<Uid>)?;
+            // Each change of credentials sets this to `fs.suid_dumpable`, which allows core dumps with systemd.
+            set_dumpable_behavior(DumpableBehavior::NotDumpable)
         };
         thread::scope(|scope| {
             let thread = scope.spawn(|| become_user().map(|()| act()));
