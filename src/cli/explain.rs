@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::cli::context::Context;
 use crate::cli::error::{Failure, meant};
 use crate::cli::exit::Exit;
-use crate::cli::terminal::stdout;
+use crate::cli::terminal::{stderr, stdout};
 use crate::diagnose::runbook::{self, Entry, Page};
 use crate::report::text::{Paint as _, Tone};
 
@@ -93,6 +93,12 @@ fn read_stdin() -> Result<String, Failure> {
     let mut bytes = Vec::new();
     let read = io::stdin().take(LIMIT).read_to_end(&mut bytes);
     read.map_err(|error| Failure::unreadable("-".as_ref(), &error))?;
+    if bytes.len() as u64 == LIMIT {
+        stderr(&format!(
+            "note: only the first {} MiB were read\n",
+            LIMIT >> 20
+        ));
+    }
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
