@@ -6,8 +6,8 @@ ours() {
 	case $1 in / | // | .) return ;; esac
 	[ -e "$1" ] && ours "$(dirname "$1")" && [ "$(find "$1" -maxdepth 0 \( -user 0 -o -user "$(id -u)" \) \
 		\( -type l -o ! -perm -0002 \( -group 0 -o -group 50 -o ! -perm -0020 \) \))" ] || return
-	# The `ls` of busybox, which has no `--version`, shows no ACL.
-	case $(ls -ld "$1") in [!l]????w????+*) return 1 ;; [!l]????w*) ls --version >/dev/null 2>&1 || return ;; esac
+	# The `ls` of busybox, toybox and uutils shows no ACL.
+	case $(ls -ld "$1") in [!l]????w????+*) return 1 ;; [!l]????w*) case $(ls --version 2>&1) in *'GNU coreutils'*) ;; *) return 1 ;; esac ;; esac
 	[ -L "$1" ] || return 0
 	# `dirname` removes a final slash, behind which `find` would not see another link.
 	case $(readlink "$1") in
