@@ -173,7 +173,7 @@ fn the_commands_in_contents_txt_work_with_the_files_of_the_kit() {
     let mut lines = readme.lines().chain(list.lines());
     assert!(lines.all(|line| line.chars().count() <= 80));
     let commands = commands(&list, "Is it whole");
-    assert_eq!(commands.len(), 5, "{commands:?}");
+    assert_eq!(commands.len(), 2, "{commands:?}");
     for command in commands {
         let command = command.replace("rescue-kit kit", &format!("{BINARY} kit"));
         let command = command.replace("~/stick-key.pub", "signer.pub");
@@ -196,10 +196,9 @@ fn no_command_in_contents_txt_prints_the_escape_sequence_of_a_listed_name() {
     let forge = r#"name=$(printf '\033[8m rescue-kit'); touch "$name"; sha256sum "$name" >>SHA256SUMS; echo changed >"$name""#;
     other("sh", &["-ec", forge], &kit).exits(0);
     let list = fs::read_to_string(kit.join("CONTENTS.txt")).unwrap();
-    for command in &commands(&list, "Is it whole")[..4] {
-        let ran = other("sh", &["-ec", command], &kit);
-        assert!(!(ran.stdout + &ran.stderr).contains('\x1b'), "{command}");
-    }
+    let ran = other("sh", &["-ec", &commands(&list, "Is it whole")[0]], &kit).exits(1);
+    assert!(ran.stdout.ends_with("FAILED\n"), "{}", ran.stdout);
+    assert!(!(ran.stdout + &ran.stderr).contains('\x1b'));
 }
 
 #[test]

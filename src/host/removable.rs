@@ -227,8 +227,15 @@ fn is_stick(device: &str) -> bool {
     is_removable(device) && entry_of(device).is_some_and(|entry| !is_on_image(&entry))
 }
 
+/// Does not ask whose the image is: a user can change the answer between two looks.
 fn is_on_image(entry: &Path) -> bool {
-    is_image_of_user(entry) || below(entry).iter().any(|disk| is_on_image(disk))
+    about_image(entry).is_some() || below(entry).iter().any(|disk| is_on_image(disk))
+}
+
+/// The directory in sysfs that names the file of a loop device, also for its partitions.
+fn about_image(entry: &Path) -> Option<PathBuf> {
+    let places = [entry.join("loop"), entry.join("../loop")];
+    places.into_iter().find(|directory| directory.exists())
 }
 
 /// The disks on which an encrypted or logical volume is.
@@ -265,8 +272,7 @@ fn is_removable_entry(entry: &Path) -> bool {
 
 /// Whether a disk is a file of another user than root. `udisks` mounts such images for everybody who sits at the machine.
 fn is_image_of_user(entry: &Path) -> bool {
-    let image = [entry.join("loop"), entry.join("../loop")];
-    let Some(directory) = image.iter().find(|directory| directory.exists()) else {
+    let Some(directory) = about_image(entry) else {
         return false;
     };
     // Its owner can give it a path that is too long for the kernel to show.

@@ -63,7 +63,7 @@ pub enum RescueError {
     #[error("there is no run to {0}")]
     NoRun(&'static str),
     /// `rollback` was to choose the run, but the newest one left nothing to undo.
-    #[error("the newest run, {newest}, replaced no file, or was rolled back")]
+    #[error("the newest run, {newest}, has nothing that a rollback can undo")]
     Older {
         newest: String,
         /// The newest run that can be undone.

@@ -307,7 +307,7 @@ fn rollback_does_not_take_a_rescue_for_the_later_run_that_replaced_no_file() {
     let before = node.snapshot();
     node.run(&["rollback", "--yes"])
         .exits(5)
-        .says("replaced no file");
+        .says("has nothing that a rollback can undo");
     assert_same(&before, &node.snapshot());
 }
 
@@ -318,7 +318,7 @@ fn rollback_undoes_an_older_run_only_by_name() {
     first
         .run(&["rollback", "--yes"])
         .exits(5)
-        .says("replaced no file, or was rolled back")
+        .says("has nothing that a rollback can undo")
         .says(&format!(
             "hint: to undo the run before it: rescue-kit rollback {good}"
         ));

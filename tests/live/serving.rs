@@ -106,5 +106,5 @@ fn the_request_of_another_node_is_approved_only_as_it_was_shown() {
     assert!(!approved.stdout.contains("rollback"), "{}", approved.stdout);
     lab.kit("cp1", &["rollback", "--yes"])
         .exits(5)
-        .says("replaced no file");
+        .says("has nothing that a rollback can undo");
 }
