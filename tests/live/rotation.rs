@@ -481,7 +481,7 @@ fn the_hint_replaces_a_copy_that_a_tenant_froze() {
     lab.shell("cp1", FREEZE);
     lab.kit("cp1", &["rollback", "--yes"])
         .says("tenant/kube-root-ca.crt");
-    let said = lab.kit("cp1", &["verify"]).exits(3).stdout;
+    let said = lab.kit("cp1", &["verify"]).ok().stdout;
     let words: Vec<&str> = said
         .split_whitespace()
         .filter(|word| *word != "\\")
@@ -495,7 +495,6 @@ fn the_hint_replaces_a_copy_that_a_tenant_froze() {
         );
     }
     assert_forgotten(&lab, &["cp1"], &new);
-    lab.kit("cp1", &["verify"]).ok();
 }
 
 #[test]

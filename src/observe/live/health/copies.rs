@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::host::kube::{Kube, KubeError};
 use crate::node::inventory::AuthorityState;
 use crate::node::live_state::{Check, CheckKind};
+use crate::node::profile::ETCD_CAS;
 use crate::observe::clients::{Access, with_causes};
 use crate::pki::anchor::{Anchors, Copied};
 use crate::pki::cert::Cert;
@@ -86,7 +87,8 @@ pub(crate) fn is_about_clients(error: &KubeError) -> bool {
 /// Reports the copies as checks. A copy that lacks only the new CA is no failure: a rotation is in progress.
 pub(crate) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
     let (copies, complete) = all(access, kube, &access.inventory.unwanted_keys());
-    let mut cas = access.inventory.authorities.iter();
+    let cas = access.inventory.authorities.iter();
+    let mut cas = cas.filter(|ca| !ETCD_CAS.contains(&ca.id.as_str()));
     let is_rotating = cas.any(AuthorityState::is_rotating);
     health.extend(copies.iter().map(|copy| check(copy, is_rotating)));
     if let Err(error) = complete {
@@ -156,21 +158,27 @@ pub(crate) fn all(
     (copies, complete)
 }
 
-/// The config maps of all namespaces as one copy: the first of those with the worst state.
+/// The config maps of all namespaces as one copy: the first of those with the worst state. Others that differ are counted, so that a tenant's
+/// does not hide them.
 fn of_pods(kube: &Kube, anchors: &Anchors) -> Result<Option<Copy>, KubeError> {
-    let mut worst = None;
+    let (mut worst, mut differing) = (None, 0);
     let listed = kube.each(OF_PODS, &mut |item| {
         let namespace = item["metadata"]["namespace"].as_str().unwrap_or_default();
         let text = item["data"]["ca.crt"].as_str().unwrap_or_default();
         let state = anchors.compare(&certs_in(text));
+        differing += usize::from(state > Copied::Same);
         let is_worse = worst.as_ref().is_none_or(|(_, known)| state > *known);
         if state != Copied::Foreign && is_worse {
             worst = Some((namespace.to_owned(), state));
         }
     });
     unless_gone(listed)?;
+    let others = match differing {
+        0 | 1 => String::new(),
+        _ => format!(" (one of {differing} that differ)"),
+    };
     Ok(worst.map(|(namespace, state)| Copy {
-        subject: format!("configmap {namespace}/kube-root-ca.crt"),
+        subject: format!("configmap {namespace}/kube-root-ca.crt{others}"),
         state,
         patch: None,
         by: Writer::ControllerManager,
