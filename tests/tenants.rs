@@ -352,12 +352,18 @@ fn no_ca_is_taken_out_of_a_bundle_that_no_controller_manager_signs_with() {
     );
 }
 
-/// `kubectl replace` would put it into the management cluster.
+/// No hint may ask for the key: `kubectl replace` would put it into the management cluster.
 #[test]
-fn no_hint_asks_for_the_key_of_a_ca_in_a_secret() {
+fn secrets_without_the_key_of_their_ca_are_renewed_by_requests() {
     let node = exported("cluster-api", "expired");
-    let key = fs::read(unpacked(&node.root).path().join("tenant-ca/tls.key")).unwrap();
-    let key = STANDARD.encode(key);
+    let elsewhere = unpacked(&node.root);
+    let at = |name: &str| elsewhere.path().join(name).display().to_string();
+    let (ca, ca_key, folder) = (
+        at("tenant-ca/tls.crt"),
+        at("tenant-ca/tls.key"),
+        at("requests"),
+    );
+    let key = STANDARD.encode(fs::read(&ca_key).unwrap());
     let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
     let rest = text
         .split_inclusive('\n')
@@ -366,6 +372,40 @@ fn no_hint_asks_for_the_key_of_a_ca_in_a_secret() {
     node.run(&["run", "--yes"])
         .exits(5)
         .says("hint: rescue-kit csr generate");
+    node.run(&["csr", "generate", "--out", &folder, "--yes"])
+        .exits(0);
+    let sign = [
+        "csr",
+        "sign",
+        &folder,
+        "--ca-cert",
+        &ca,
+        "--ca-key",
+        &ca_key,
+    ];
+    node.run(&[&sign[..], &["--profile", "cluster-api", "--node", "tenant"]].concat())
+        .exits(0);
+    node.run(&["csr", "install", &folder, "--yes"]).exits(0);
+    node.run(&["verify"]).exits(0);
+}
+
+#[test]
+fn a_renewed_ca_is_alone_in_the_file_that_signs() {
+    let node = exported("cluster-api", "ca-expired");
+    let before = unpacked(&node.root);
+    let read = |name: &str| fs::read(before.path().join(name)).unwrap();
+    let own = read("tenant-ca/tls.crt");
+    let both = [own.clone(), read("tenant-proxy/tls.crt")].concat();
+    let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
+    node.write(
+        "secrets.yaml",
+        text.replace(&STANDARD.encode(own), &STANDARD.encode(both)),
+    );
+    node.run(&["inspect"])
+        .exits(3)
+        .prints("has a second certificate");
+    node.run(&["run", "--ca", "renew", "--yes"]).exits(0);
+    node.run(&["inspect"]).exits(0);
 }
 
 /// Anybody can put a tenant's label on another Secret, whose values `kubectl replace` would change.

@@ -207,7 +207,13 @@ fn bundle(
     context: &ApplyContext,
 ) -> Result<Bytes, ApplyError> {
     let mut pem = String::new();
-    for AuthorityState { id, cert_path, .. } in context.authorities {
+    for AuthorityState {
+        id,
+        cert_path,
+        crowded,
+        ..
+    } in context.authorities
+    {
         if !ids.contains(id) {
             continue;
         }
@@ -217,6 +223,10 @@ fn bundle(
             at,
             why: error.to_string(),
         })?;
+        // The same run takes the others out of that file.
+        if crowded.contains(cert_path) {
+            certs.truncate(1);
+        }
         for new in fresh.values().filter(|new| new.cert.is_ca) {
             certs = anchor::renewed(certs, &new.cert);
         }

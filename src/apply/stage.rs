@@ -293,7 +293,10 @@ fn requested_key(
             stage.credential
         ))
     };
-    PrivateKey::from_pem(&file(context, &Place::File(path.to_path_buf()))?).map_err(|_| lost())
+    // It is in the state directory, and so a file also where the layout has values of Secrets.
+    let disk = &context.disk.again()?;
+    let context = ApplyContext { disk, ..*context };
+    PrivateKey::from_pem(&file(&context, &Place::File(path.to_path_buf()))?).map_err(|_| lost())
 }
 
 /// The current key of a credential.

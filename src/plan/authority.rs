@@ -165,10 +165,18 @@ fn limit(new: &Cert, old: &Cert) -> Option<String> {
 /// Replaces the CA's certificate in its own file and in the copies that flags and kubeconfigs name.
 pub(super) fn replacements(authority: &AuthorityState, stage: &Stage) -> Vec<Replacement> {
     let own = std::iter::once(&authority.cert_path);
+    // Other CAs stay, except in a file that must have only the one that signs.
+    let slot = |path| {
+        if authority.crowded.contains(path) {
+            Slot::Cert
+        } else {
+            Slot::Anchor
+        }
+    };
     own.chain(&authority.copies)
         .map(|path| Replacement {
             at: Place::File(path.clone()),
-            parts: vec![(Slot::Anchor, Source::Staged(stage.id))],
+            parts: vec![(slot(path), Source::Staged(stage.id))],
             mode: 0o644,
             why: "new CA certificate, same key",
         })
