@@ -333,17 +333,24 @@ fn no_ca_is_taken_out_of_the_store_nor_out_of_a_tenants_copy() {
     assert!(fs::read(copy).unwrap() == both);
 }
 
+/// Appends the front proxy's CA to another CA in the Secrets of Cluster API, and returns the new value in base64.
+fn add_second_ca(node: &Node, value: &str) -> String {
+    let before = unpacked(&node.root);
+    let read = |name: &str| fs::read(before.path().join(name)).unwrap();
+    let both = STANDARD.encode([read(value), read("tenant-proxy/tls.crt")].concat());
+    let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
+    node.write(
+        "secrets.yaml",
+        text.replace(&STANDARD.encode(read(value)), &both),
+    );
+    both
+}
+
 /// An etcd outside of the cluster can have one CA for its servers and one for its clients.
 #[test]
 fn no_ca_is_taken_out_of_a_bundle_that_no_controller_manager_signs_with() {
     let node = exported("cluster-api", "expired");
-    let before = unpacked(&node.root);
-    let read = |name: &str| fs::read(before.path().join(name)).unwrap();
-    let own = read("tenant-etcd/tls.crt");
-    let both = [own.clone(), read("tenant-proxy/tls.crt")].concat();
-    let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
-    let (own, both) = (STANDARD.encode(own), STANDARD.encode(both));
-    node.write("secrets.yaml", text.replace(&own, &both));
+    let both = add_second_ca(&node, "tenant-etcd/tls.crt");
     node.run(&["run", "--yes"]).exits(0);
     assert!(
         String::from_utf8(node.read("secrets.yaml"))
@@ -392,15 +399,7 @@ fn secrets_without_the_key_of_their_ca_are_renewed_by_requests() {
 #[test]
 fn a_renewed_ca_is_alone_in_the_file_that_signs() {
     let node = exported("cluster-api", "ca-expired");
-    let before = unpacked(&node.root);
-    let read = |name: &str| fs::read(before.path().join(name)).unwrap();
-    let own = read("tenant-ca/tls.crt");
-    let both = [own.clone(), read("tenant-proxy/tls.crt")].concat();
-    let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
-    node.write(
-        "secrets.yaml",
-        text.replace(&STANDARD.encode(own), &STANDARD.encode(both)),
-    );
+    add_second_ca(&node, "tenant-ca/tls.crt");
     node.run(&["inspect"])
         .exits(3)
         .prints("has a second certificate");

@@ -223,7 +223,7 @@ fn bundle(
             at,
             why: error.to_string(),
         })?;
-        // The same run takes the others out of that file.
+        // That file must have only the CA that signs, so no kubeconfig gets the others.
         if crowded.contains(cert_path) {
             certs.truncate(1);
         }
