@@ -66,12 +66,13 @@ fn verify_txt_shows_added_files_and_links() {
     ];
     assert_eq!(others(), signers);
     fs::write(audit.dir.join("a letter.txt"), "x").unwrap();
-    std::os::unix::fs::symlink("signer.pub", audit.dir.join("a link")).unwrap();
-    assert_eq!(others()[4..6], ["a letter.txt", "a link"]);
-    // Also a link with a listed name is noticed.
-    assert_eq!(others()[0], "NOT A FILE");
+    assert_eq!(others()[3], "a letter.txt");
     fs::write(audit.dir.join("report.html\nreport.html"), "x").unwrap();
     assert!(others().contains(&"report.html?report.html".to_owned()));
+    // The list is not opened then: it could lead to a device that never ends.
+    audit.shell("ln -sf missing SHA256SUMS").exits(0);
+    let ran = audit.shell(added).exits(1);
+    assert_eq!(ran.stdout + &ran.stderr, "NOT A FILE\n");
 }
 
 /// The forger signs a changed audit with his own keys, and also puts the true signer's key into `allowed_signers`.

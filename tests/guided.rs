@@ -312,40 +312,14 @@ fn saved_answers_give_the_same_plan_without_questions() {
         .prints("adds 10.9.9.9: --san");
 }
 
+/// A stick can look like any directory.
 #[test]
-fn a_second_copy_of_the_backup_is_written_to_the_chosen_directory() {
+fn a_second_copy_of_the_backup_is_encrypted_wherever_it_goes() {
     let node = Node::real("p256", "expired");
-    let stick = tempfile::TempDir::new().unwrap();
-    let mut terminal = guide(&node);
-    answer_first(&mut terminal, 3);
-    answer(&mut terminal, "another directory choice [1]", "2");
-    answer(
-        &mut terminal,
-        "directory [none]",
-        stick.path().to_str().unwrap(),
-    );
-    answer(&mut terminal, "names to add", "");
-    answer(&mut terminal, "Apply this plan?", "2");
-    assert_eq!(terminal.exit(), 0);
-    let names: Vec<String> = std::fs::read_dir(stick.path())
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .collect();
-    let [name] = names.as_slice() else {
-        panic!("{names:?}");
-    };
-    assert!(name.starts_with("backup-"), "{name}");
-    let path = stick.path().join(name);
-    crate::harness::run(&["backup", "verify", path.to_str().unwrap()], &[]).exits(0);
-}
-
-#[test]
-fn a_second_copy_for_a_stick_is_encrypted() {
-    let node = Node::real("p256", "expired");
-    let script = r#"cd "$1/.."; mkdir stick; truncate --size 16M image; chown 1000 image; mkfs.ext4 -q image; mount -o loop image stick
+    let script = r#"cd "$1/.."; mkdir stick
         "$0" --root "$1"; echo six strong words | "$0" backup verify stick/backup-*.age --passphrase-file -"#;
     let root = node.root.to_str().unwrap();
-    let words = ["unshare", "--mount", "sh", "-euc", script, BINARY, root];
+    let words = ["sh", "-euc", script, BINARY, root];
     let mut terminal = Terminal::start(CONSOLE, &words, &[]);
     answer_first(&mut terminal, 3);
     answer(&mut terminal, "another directory choice [1]", "2");

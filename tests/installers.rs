@@ -215,11 +215,29 @@ fn k3s_renews_its_certificates_itself_and_takes_cas_from_a_directory() {
     node.run(&["ca", "stage", "--out", &out])
         .exits(5)
         .says("service.key can be changed by user 1000");
+    fs::remove_file(&planted).unwrap();
     let broken = format!("{out}/tls/server-ca.key");
     fs::copy(format!("{out}/tls/client-ca.key"), &broken).unwrap();
     node.run(&["ca", "stage", "--out", &out])
         .exits(5)
         .says("server-ca.crt does not match the key beside it");
+}
+
+#[test]
+fn a_copied_directory_leads_no_staged_key_away_and_brings_no_hidden_one() {
+    let node = made("k3s");
+    let beside = node.root.parent().unwrap();
+    let prepare = "mkdir -p stick linked hiding/tls/.rescue-kit.new; ln -s ../stick linked/tls
+        cd hiding/tls/.rescue-kit.new; touch service.key; echo service.key >.list";
+    other("sh", &["-ec", prepare], beside).exits(0);
+    for out in ["linked", "hiding"] {
+        node.run(&["ca", "stage", "--out", &text(&beside.join(out))])
+            .exits(5);
+    }
+    let shown = other("ls", &["stick", "hiding/tls"], beside)
+        .exits(0)
+        .stdout;
+    assert_eq!(shown, "hiding/tls:\n\nstick:\n");
 }
 
 #[test]

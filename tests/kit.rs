@@ -193,12 +193,34 @@ fn the_commands_in_contents_txt_work_with_the_files_of_the_kit() {
 fn no_command_in_contents_txt_prints_the_escape_sequence_of_a_listed_name() {
     let bench = Bench::new();
     let kit = bench.signed("kit");
-    let forge = r#"name=$(printf '\033[8m rescue-kit'); touch "$name"; sha256sum "$name" >>SHA256SUMS; echo changed >"$name""#;
+    // The forger signs with keys of his own, so that the commands get as far as the list.
+    let forge = r#"name=$(printf '\033[8m rescue-kit'); touch "$name"; sha256sum "$name" >>SHA256SUMS; echo changed >"$name"
+        ssh-keygen -q -t ed25519 -N '' -f ../ssh; echo "rescue-kit $(cat ../ssh.pub)" >allowed_signers
+        ssh-keygen -q -Y sign -n rescue-kit -f ../ssh <SHA256SUMS >SHA256SUMS.sshsig
+        openssl genpkey -algorithm ed25519 -out ../pem; openssl pkey -in ../pem -pubout -out signer.pub
+        openssl pkeyutl -sign -inkey ../pem -rawin -in SHA256SUMS -out SHA256SUMS.sig"#;
     other("sh", &["-ec", forge], &kit).exits(0);
     let list = fs::read_to_string(kit.join("CONTENTS.txt")).unwrap();
     let ran = other("sh", &["-ec", &commands(&list, "Is it whole")[0]], &kit).exits(1);
+    let ran = ran.prints("Good \"rescue-kit\" signature");
     assert!(ran.stdout.ends_with("FAILED\n"), "{}", ran.stdout);
     assert!(!(ran.stdout + &ran.stderr).contains('\x1b'));
+}
+
+/// A link could lead them to a device that never ends.
+#[test]
+fn the_commands_in_contents_txt_follow_no_link() {
+    let bench = Bench::new();
+    let kit = bench.signed("kit");
+    other(
+        "sh",
+        &["-ec", "mv SHA256SUMS ..; ln -s ../SHA256SUMS"],
+        &kit,
+    )
+    .exits(0);
+    let list = fs::read_to_string(kit.join("CONTENTS.txt")).unwrap();
+    let ran = other("sh", &["-ec", &commands(&list, "Is it whole")[0]], &kit).exits(1);
+    assert_eq!(ran.stdout, "FAILED\n");
 }
 
 #[test]

@@ -262,42 +262,38 @@ fn a_tenants_secret_does_not_say_what_the_store_of_all_signs() {
 /// A kubeconfig in a tenant's Secret can name any files as its certificate and key.
 #[test]
 fn a_kubeconfig_of_a_tenant_opens_neither_the_store_nor_other_secrets() {
-    for (files, said) in [
-        // With the old key there, the store's certificate itself would be made for the tenant's name, which could be `root`.
+    let (store, own) = (
+        "tenant-datastore-certificate",
+        "tenant-scheduler-kubeconfig",
+    );
+    for (cert, key) in [
+        (format!("{store}/server.crt"), format!("{store}/server.key")),
+        (format!("{own}/new.crt"), format!("{store}/server.key")),
         (
-            [
-                "tenant-datastore-certificate/server.crt",
-                "tenant-datastore-certificate/own.key",
-            ],
-            "signed none of this node's certificates",
-        ),
-        (
-            ["etcd-certs/new.crt", "etcd-certs/new.key"],
-            "has the file of a Secret that is not this tenant's",
+            "etcd-certs/new.crt".to_owned(),
+            format!("{own}/../etcd-certs/new.key"),
         ),
     ] {
         let node = exported("kamaji", "expired");
-        let unpacked = unpacked(&node.root);
-        let read = |name: &str| fs::read(unpacked.path().join(name)).unwrap();
-        let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
-        let key = STANDARD.encode(read("tenant-datastore-certificate/server.key"));
-        let other = STANDARD.encode(read("tenant-api-server-certificate/apiserver.key"));
-        let keys = format!("server.key: {other}\n    own.key: {key}");
-        let text = text.replace(&format!("server.key: {key}"), &keys);
-        let conf = read("tenant-scheduler-kubeconfig/scheduler.conf");
-        let lines = String::from_utf8(conf.clone()).unwrap();
-        let lines = lines.lines().map(|line| match line.split_once("-data: ") {
-            Some((head, _)) if head.ends_with("client-certificate") => {
-                format!("{head}: /{}\n", files[0])
-            },
-            Some((head, _)) if head.ends_with("client-key") => format!("{head}: /{}\n", files[1]),
+        let before = unpacked(&node.root);
+        let conf = fs::read_to_string(before.path().join(own).join("scheduler.conf")).unwrap();
+        let lines = conf.lines().map(|line| match line.split_once("-data: ") {
+            Some((head, _)) if head.ends_with("client-certificate") => format!("{head}: /{cert}\n"),
+            Some((head, _)) if head.ends_with("client-key") => format!("{head}: /{key}\n"),
             _ => format!("{line}\n"),
         });
         let named = STANDARD.encode(lines.collect::<String>());
-        let changed = text.replace(&STANDARD.encode(conf), &named);
-        assert!(changed.contains("own.key") && changed.contains(&named));
+        let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
+        let changed = text.replace(&STANDARD.encode(&conf), &named);
+        assert!(changed.contains(&named));
         node.write("secrets.yaml", changed);
-        node.run(&["run", "--yes"]).exits(5).says(said);
+        node.run(&["run", "--yes", "--only", "scheduler.conf"])
+            .exits(0);
+        let after = unpacked(&node.root);
+        let words = ["-rq", before.path().to_str().unwrap(), "."];
+        let differences = other("diff", &words, after.path()).exits(1).stdout;
+        assert_eq!(differences.lines().count(), 1, "{differences}");
+        assert!(differences.contains("scheduler.conf"), "{differences}");
     }
 }
 
@@ -333,11 +329,13 @@ fn no_ca_is_taken_out_of_the_store_nor_out_of_a_tenants_copy() {
     assert!(fs::read(copy).unwrap() == both);
 }
 
-/// Appends the front proxy's CA to another CA in the Secrets of Cluster API, and returns the new value in base64.
-fn add_second_ca(node: &Node, value: &str) -> String {
+const SECOND_CA: &str = "tenant-proxy/tls.crt";
+
+/// Replaces a value in the Secrets by two joined ones, and returns it in base64.
+fn join_values(node: &Node, value: &str, parts: [&str; 2]) -> String {
     let before = unpacked(&node.root);
     let read = |name: &str| fs::read(before.path().join(name)).unwrap();
-    let both = STANDARD.encode([read(value), read("tenant-proxy/tls.crt")].concat());
+    let both = STANDARD.encode(parts.map(read).concat());
     let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
     node.write(
         "secrets.yaml",
@@ -350,7 +348,11 @@ fn add_second_ca(node: &Node, value: &str) -> String {
 #[test]
 fn no_ca_is_taken_out_of_a_bundle_that_no_controller_manager_signs_with() {
     let node = exported("cluster-api", "expired");
-    let both = add_second_ca(&node, "tenant-etcd/tls.crt");
+    let both = join_values(
+        &node,
+        "tenant-etcd/tls.crt",
+        ["tenant-etcd/tls.crt", SECOND_CA],
+    );
     node.run(&["run", "--yes"]).exits(0);
     assert!(
         String::from_utf8(node.read("secrets.yaml"))
@@ -398,13 +400,47 @@ fn secrets_without_the_key_of_their_ca_are_renewed_by_requests() {
 
 #[test]
 fn a_renewed_ca_is_alone_in_the_file_that_signs() {
-    let node = exported("cluster-api", "ca-expired");
-    add_second_ca(&node, "tenant-ca/tls.crt");
-    node.run(&["inspect"])
+    let own = "tenant-ca/tls.crt";
+    for order in [[own, SECOND_CA], [SECOND_CA, own]] {
+        let node = exported("cluster-api", "ca-expired");
+        join_values(&node, own, order);
+        node.run(&["inspect"])
+            .exits(3)
+            .prints("has a second certificate");
+        node.run(&["run", "--ca", "renew", "--yes"]).exits(0);
+        node.run(&["inspect"]).exits(0);
+    }
+}
+
+#[test]
+fn a_second_certificate_in_the_file_that_signs_fails_verify_until_a_run_takes_it_out() {
+    let node = exported("cluster-api", "expired");
+    join_values(&node, "tenant-ca/tls.crt", ["tenant-ca/tls.crt", SECOND_CA]);
+    let fault = "has a second certificate in /tenant-ca/tls.crt";
+    node.run(&["run", "--yes", "--only", "admin.conf"])
+        .prints(fault);
+    node.run(&["verify"])
         .exits(3)
-        .prints("has a second certificate");
-    node.run(&["run", "--ca", "renew", "--yes"]).exits(0);
-    node.run(&["inspect"]).exits(0);
+        .prints(fault)
+        .prints("rescue-kit run");
+    node.run(&["run", "--yes"]).exits(0);
+    node.run(&["verify"]).exits(0);
+}
+
+#[test]
+fn no_hint_asks_for_the_true_key_in_a_secret_that_has_another() {
+    let node = exported("cluster-api", "expired");
+    let before = unpacked(&node.root);
+    let value = |name: &str| STANDARD.encode(fs::read(before.path().join(name)).unwrap());
+    let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
+    let other = text.replace(&value("tenant-ca/tls.key"), &value("tenant-proxy/tls.key"));
+    node.write("secrets.yaml", other);
+    node.run(&["run", "--yes"])
+        .exits(5)
+        .says("hint: rescue-kit csr generate");
+    let folder = before.path().join("requests").display().to_string();
+    node.run(&["csr", "generate", "--out", &folder, "--yes"])
+        .exits(0);
 }
 
 /// Anybody can put a tenant's label on another Secret, whose values `kubectl replace` would change.
@@ -859,4 +895,43 @@ fn the_store_of_all_tenants_signs_only_for_the_user_that_the_operator_names() {
     sign(&format!("--node {user}"))
         .exits(5)
         .says("--allow-subject");
+}
+
+/// A management cluster can give the right to change only one Secret, which lacks the CA's key.
+#[test]
+fn a_certificate_that_the_ca_did_not_sign_chooses_no_names_in_a_secret() {
+    let node = exported("kamaji", "expired");
+    let files = unpacked(&node.root);
+    let make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout k -out c -subj /O=system:masters/CN=system:konnectivity-server \
+        -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=clientAuth,serverAuth -addext subjectAltName=DNS:chosen";
+    other("sh", &["-ec", make], files.path()).exits(0);
+    let coded = |name: &str| STANDARD.encode(fs::read(files.path().join(name)).unwrap());
+    let own = "tenant-konnectivity-certificate/tls";
+    let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
+    let text = text.replace(&coded(&format!("{own}.crt")), &coded("c"));
+    node.write(
+        "secrets.yaml",
+        text.replace(&coded(&format!("{own}.key")), &coded("k")),
+    );
+    node.run(&["run", "--check"]).prints("loses names");
+    node.run(&["run", "--yes"]).exits(0);
+    let after = unpacked(&node.root);
+    let words = ["x509", "-noout", "-text", "-in", &format!("{own}.crt")];
+    let cert = other("openssl", &words, after.path()).exits(0).stdout;
+    assert!(!cert.contains("chosen"), "{cert}");
+}
+
+#[test]
+fn a_ca_that_was_appended_to_a_given_one_gets_into_no_secret() {
+    let [renewed, node] = [(); 2].map(|()| exported("cluster-api", "ca-expired"));
+    renewed.run(&["run", "--ca", "renew", "--yes"]).exits(0);
+    let given = unpacked(&renewed.root);
+    let append = format!("mkdir given; cat tenant-ca/tls.crt {SECOND_CA} >given/ca.crt");
+    other("sh", &["-ec", &append], given.path()).exits(0);
+    let own = "tenant-ca/tls.crt";
+    join_values(&node, own, [own, SECOND_CA]);
+    let from = given.path().join("given").display().to_string();
+    node.run(&["run", "--ca-from", &from, "--yes"]);
+    let read = |files: &Path| fs::read_to_string(files.join(own)).unwrap();
+    assert_eq!(read(unpacked(&node.root).path()), read(given.path()));
 }

@@ -207,13 +207,8 @@ fn bundle(
     context: &ApplyContext,
 ) -> Result<Bytes, ApplyError> {
     let mut pem = String::new();
-    for AuthorityState {
-        id,
-        cert_path,
-        crowded,
-        ..
-    } in context.authorities
-    {
+    for state in context.authorities {
+        let AuthorityState { id, cert_path, .. } = state;
         if !ids.contains(id) {
             continue;
         }
@@ -224,8 +219,8 @@ fn bundle(
             why: error.to_string(),
         })?;
         // That file must have only the CA that signs, so no kubeconfig gets the others.
-        if crowded.contains(cert_path) {
-            certs.truncate(1);
+        if state.crowded.contains(cert_path) {
+            certs = state.cert().cloned().into_iter().collect();
         }
         for new in fresh.values().filter(|new| new.cert.is_ca) {
             certs = anchor::renewed(certs, &new.cert);

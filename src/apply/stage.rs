@@ -276,7 +276,12 @@ fn take_supplied(
     Ok(Fresh {
         cert: cert.clone(),
         key: key.cloned(),
-        chain: chain.to_vec(),
+        // Of a CA's file, only the first certificate was checked, and each that is written would be trusted.
+        chain: if cert.is_ca {
+            Vec::new()
+        } else {
+            chain.to_vec()
+        },
         replaces: replaced(&stage.recipe.origin),
     })
 }

@@ -17,6 +17,7 @@ use crate::cli::secret;
 use crate::cli::terminal::{stderr, stdout};
 use crate::cli::{plan, preview};
 use crate::host::encryption::is_encrypted;
+use crate::host::fs::absolute;
 use crate::observe::Depth;
 use crate::ops::copies;
 use crate::ops::failure::RescueError;
@@ -165,7 +166,7 @@ fn restore(
     keeping: &Keeping,
 ) -> Result<Exit, Failure> {
     let target = context.target()?;
-    let path = std::path::absolute(archive).unwrap_or_else(|_| archive.to_path_buf());
+    let path = absolute(archive);
     let path = path.display().to_string();
     let (backup, origin) = if let Form::Archive(identity) = form {
         let keys = (identity, keeping.copies.passphrase_file.as_deref());

@@ -400,7 +400,10 @@ impl EndsProgram for AccessError {
                 Exit::RolledBack,
                 "correct the cause, or choose another way: rescue-kit kubeconfig break-glass --help",
             ),
-            Self::Stuck { run, .. } => Ending::stuck(Remedy::Revoke(run.clone())),
+            Self::Stuck { run, .. } => Ending::stuck(Remedy::Revoke(run.clone()).or(format!(
+                "if that fails, too, with an administrator's kubeconfig: {} --with KUBECONFIG",
+                Remedy::Revoke(run.clone())
+            ))),
         }
     }
 }

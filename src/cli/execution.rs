@@ -299,12 +299,9 @@ fn summary(context: &Context, done: &Done) -> String {
     out.push_str(&format!("signer  {}\n", done.audit.fingerprint));
     out.push_str(&copies);
     if done.may_undo {
-        let profile = context.global.profile.as_deref();
-        let profile = profile.map(|name| format!(" --profile {}", quoted(name)));
         out.push_str(&format!(
-            "undo    rescue-kit{}{} rollback {}\n",
+            "undo    rescue-kit{} rollback {}\n",
             target_flags(context.global),
-            profile.unwrap_or_default(),
             done.run
         ));
     }
@@ -317,7 +314,7 @@ fn summary(context: &Context, done: &Done) -> String {
 
 /// The flags that name the target in a suggested command; empty for `/`.
 pub(super) fn target_flags(global: &Global) -> String {
-    let flags = match (&global.kubeconfig, &global.tenant) {
+    let mut flags = match (&global.kubeconfig, &global.tenant) {
         (Some(file), Some(tenant)) => format!(
             " --kubeconfig {} --tenant {}",
             quoted_path(file),
@@ -326,10 +323,11 @@ pub(super) fn target_flags(global: &Global) -> String {
         _ if global.root.parent().is_none() => String::new(),
         _ => format!(" --root {}", quoted_path(&global.root)),
     };
-    match quoted_path(&global.state_dir).as_str() {
-        "var/lib/rescue-kit" => flags,
-        state => format!("{flags} --state-dir {state}"),
-    }
+    let state = quoted_path(&global.state_dir);
+    flags.extend((state != "var/lib/rescue-kit").then(|| format!(" --state-dir {state}")));
+    let profile = global.profile.as_deref();
+    flags.extend(profile.map(|name| format!(" --profile {}", quoted(name))));
+    flags
 }
 
 /// Says which flags the commands in hints need if this machine is not the target: without them, they would change this machine.

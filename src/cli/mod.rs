@@ -67,6 +67,8 @@ pub fn main(words: &[std::ffi::OsString]) -> u8 {
     let about_hints = parsed
         .as_ref()
         .ok()
+        // Its layout is that of another node.
+        .filter(|arguments| !matches!(arguments.command, Some(Command::Csr(Csr::Sign(_)))))
         .and_then(|arguments| execution::about_hints(&arguments.global));
     let outcome = parsed.and_then(|arguments| {
         let exit = dispatch(&arguments, words)?;

@@ -84,7 +84,7 @@ pub(super) fn refuse_name_as_key(key: &str) -> Result<(), Failure> {
     Err(Failure::usage(text, hint))
 }
 
-pub(super) fn is_foreign(directory: &Path) -> bool {
+fn is_foreign(directory: &Path) -> bool {
     !matches!(medium(directory), Ok(None))
 }
 

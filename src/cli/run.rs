@@ -92,9 +92,9 @@ fn attempt(
         say(&format!(
             "asking the operator of these Secrets to renew them, for up to {seconds} s"
         ));
-        let renewed = controller::renew(target, &managed)?;
-        if !renewed.is_empty() {
-            return after_controller(context, target, policy, keeping, &renewed);
+        let answered = controller::renew(target, &managed)?;
+        if !answered.is_empty() {
+            return after_controller(context, target, (&inventory, policy), keeping, &answered);
         }
     }
     let done = execute(context, target, &inventory, plan, keeping, &|_| None)?;
@@ -105,16 +105,15 @@ fn attempt(
 fn after_controller(
     context: &Context,
     target: &Target,
-    policy: &Policy,
+    (before, policy): (&Inventory, &Policy),
     keeping: &Keeping,
-    renewed: &[String],
+    answered: &[String],
 ) -> Result<Result<Exit, RescueError>, Failure> {
-    say(&format!("the operator renewed {}", renewed.join(", ")));
-    let rest = Policy {
-        all: false,
-        ..policy.clone()
-    };
-    let (inventory, plan) = rescue::plan(target, &rest)?;
+    say(&format!(
+        "the operator answered for {}",
+        answered.join(", ")
+    ));
+    let (inventory, plan) = controller::rest(target, before, policy)?;
     if plan.is_empty() {
         return Ok(Ok(done_elsewhere(context, &inventory)));
     }

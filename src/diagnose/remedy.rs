@@ -70,12 +70,13 @@ impl Remedy {
     /// This remedy, or else another one.
     #[must_use]
     pub fn or(self, other: impl Into<Self>) -> Self {
-        match self {
-            Self::AnyOf(mut remedies) => {
-                remedies.push(other.into());
+        match (self, other.into()) {
+            (remedy, Self::Nothing) => remedy,
+            (Self::AnyOf(mut remedies), other) => {
+                remedies.push(other);
                 Self::AnyOf(remedies)
             },
-            remedy => Self::AnyOf(vec![remedy, other.into()]),
+            (remedy, other) => Self::AnyOf(vec![remedy, other]),
         }
     }
 }

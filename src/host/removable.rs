@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
@@ -15,8 +15,9 @@ use crate::pki::name::is_unsafe;
 /// The disks by their numbers.
 const DISKS: &str = "/sys/dev/block";
 
-/// `BTRFS_SUPER_MAGIC` of `linux/magic.h`.
+/// `BTRFS_SUPER_MAGIC` and `FUSE_SUPER_MAGIC` of `linux/magic.h`.
 const BTRFS: i64 = 0x9123_683e;
+const FUSE: i64 = 0x6573_5546;
 
 /// A mounted removable disk.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -35,7 +36,9 @@ pub fn sticks() -> Vec<Stick> {
     let removable = mounted(&mounts).filter(|mount| is_stick(&mount.device));
     let mut sticks: Vec<Stick> = removable.filter_map(|mount| of(&mount)).collect();
     // The maker of a stick chooses its mount point by the label, and the path gets into saved answers.
-    sticks.retain(|stick| !stick.at.to_string_lossy().contains(is_unsafe));
+    // A byte that is not UTF-8 was replaced, so the path would be that of another directory.
+    let is_odd = |one| is_unsafe(one) || one == char::REPLACEMENT_CHARACTER;
+    sticks.retain(|stick| !stick.at.to_string_lossy().contains(is_odd));
     sticks.sort_by(|a, b| a.at.cmp(&b.at));
     sticks.dedup_by(|a, b| a.at == b.at);
     sticks
@@ -63,13 +66,17 @@ impl Medium {
         }
         let unknown = || is_on_disk(file).then_some(Self::Unknown);
         let Some(mount) = mount_of(file) else {
-            return unknown();
+            // A user can take his mount out of the table, and it goes on working for open files.
+            return may_be_fuse(file).then_some(Self::Share).or_else(unknown);
         };
         if mount.is_share() {
             Some(Self::Share)
         } else if entry_of(&mount.device).is_none() {
             // Also a stick that has disconnected itself, and whose files are still in the cache.
             unknown()
+        } else if mount.follows_no_links {
+            // The manual says to mount a stick so. A virtual machine can get one as a plain disk.
+            Some(Self::Stick)
         } else if !is_removable(&mount.device) {
             let unowned = ["exfat", "fuseblk", "msdos", "ntfs", "ntfs3", "vfat"];
             unowned
@@ -87,6 +94,11 @@ impl Medium {
 pub fn is_on_root_file_system(file: &Stat) -> bool {
     static ROOT: LazyLock<Option<Stat>> = LazyLock::new(|| rustix::fs::stat("/").ok());
     ROOT.is_some_and(|root| root.st_dev == file.st_dev)
+}
+
+/// Whether a file may be on the file system of a program, which can also refuse to say what it is.
+pub fn may_be_fuse(file: BorrowedFd<'_>) -> bool {
+    !rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type != FUSE)
 }
 
 /// The mount is known by its id: the maker of a stick can choose its mount point by the label, and btrfs has several device numbers.
@@ -128,6 +140,7 @@ struct Mount {
     device: String,
     at: PathBuf,
     kind: String,
+    follows_no_links: bool,
 }
 
 impl Mount {
@@ -147,7 +160,7 @@ fn of(mount: &Mount) -> Option<Stick> {
     })
 }
 
-/// Parses the mounts of block devices. Fields 3 and 5 are the device number and the mount point; the type follows a lone dash
+/// Parses the mounts of block devices. Fields 3, 5 and 6 are the device number, the mount point and its options; the type follows a lone dash
 /// (`proc(5)`).
 fn mounted(text: &str) -> impl Iterator<Item = Mount> {
     text.lines().filter_map(|line| {
@@ -166,6 +179,7 @@ fn mounted(text: &str) -> impl Iterator<Item = Mount> {
             device,
             at: PathBuf::from(unescaped(words.get(4)?)),
             kind: kind.to_owned(),
+            follows_no_links: words.get(5)?.split(',').any(|one| one == "nosymfollow"),
         })
     })
 }
@@ -263,15 +277,16 @@ fn is_removable_entry(entry: &Path) -> bool {
     // Only the disk has the file `removable`; it is one directory above its partitions.
     let is_marked = |directory: &Path| says(directory, "removable", "1");
     on_usb
-        || is_image_of_user(entry)
+        || is_foreign_image(entry)
         || is_marked(entry)
         || entry.parent().is_some_and(is_marked)
         || entry.ancestors().any(|above| says(above, "type", "SD"))
         || below(entry).iter().any(|disk| is_removable_entry(disk))
 }
 
-/// Whether a disk is a file of another user than root. `udisks` mounts such images for everybody who sits at the machine.
-fn is_image_of_user(entry: &Path) -> bool {
+/// Whether a disk is a file of another user than root, or a part of a removable disk (`mount -o offset`). `udisks` mounts images for
+/// everybody who sits at the machine.
+fn is_foreign_image(entry: &Path) -> bool {
     let Some(directory) = about_image(entry) else {
         return false;
     };
@@ -283,6 +298,11 @@ fn is_image_of_user(entry: &Path) -> bool {
     let path = image.strip_suffix(b"\n").unwrap_or(&image);
     path.ends_with(b" (deleted)")
         || match fs::metadata(OsStr::from_bytes(path)) {
+            Ok(meta) if meta.file_type().is_block_device() => {
+                // The path can lead to this loop device again.
+                let disk = entry_of(&format!("{}:{}", major(meta.rdev()), minor(meta.rdev())));
+                disk.is_none_or(|disk| is_on_image(&disk) || is_removable_entry(&disk))
+            },
             Ok(meta) => meta.uid() != 0,
             // Its owner can put something in the way, such as a file system of his own.
             Err(error) => error.kind() != std::io::ErrorKind::NotFound,
@@ -304,6 +324,7 @@ mod tests {
             device: device.to_owned(),
             at: PathBuf::from(at),
             kind: kind.to_owned(),
+            follows_no_links: false,
         };
         assert_eq!(
             seen,

@@ -418,6 +418,11 @@ impl AuthorityState {
         self.new_key.is_some() || all.iter().filter(|ca| !is_issuer(ca)).count() > 1
     }
 
+    /// Whether a hint may ask for the CA's key: not in a place that another account has prepared, or that is applied to a management cluster.
+    pub fn may_get_key(&self, inventory: &Inventory) -> bool {
+        !self.may_be_planted && inventory.scope != Scope::Secrets
+    }
+
     /// Whether the key of a tenant's CA is in a Secret of the management cluster, and signs for other tenants, too.
     pub fn is_shared(&self, inventory: &Inventory) -> bool {
         inventory.facts.first("fact:tenant").is_some()

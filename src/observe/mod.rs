@@ -280,8 +280,6 @@ fn copies(
     let kubeconfigs = credentials
         .iter()
         .filter_map(|credential| credential.kubeconfig.as_ref());
-    // That of a tenant could name a value in any Secret.
-    let kubeconfigs = kubeconfigs.filter(|_| profile.secrets.is_none());
     let named = kubeconfigs.filter_map(|kubeconfig| kubeconfig.ca_file.clone());
     let known = profile.authority.values();
     let known = known.flat_map(|ca| ca.at.copies.iter().chain(&ca.at.signing));
@@ -561,8 +559,8 @@ fn read_kubeconfig(
     if !state.signer.is_empty() {
         let may_name = |file: &Path| {
             let mut cas = profile.authority.values();
-            cas.any(|ca| path(source::first(&ca.at.cert, profile, facts)) == file)
-                || writers.may_name(&at, file)
+            let is_of_ca = cas.any(|ca| path(source::first(&ca.at.cert, profile, facts)) == file);
+            profile.secrets.is_none() && (is_of_ca || writers.may_name(&at, file))
         };
         state.kubeconfig = Some(kubeconfig_state(
             reader,
@@ -572,6 +570,11 @@ fn read_kubeconfig(
         )?);
     }
     match (&kubeconfig.cert, &kubeconfig.key) {
+        // Its paths are those of a container. Taken for values, they would let the writer of one Secret choose those of another.
+        (Material::File(_), Material::File(_)) if profile.secrets.is_some() => {
+            let why = "is in a Secret, and names files instead of embedding its client certificate and key";
+            state.chain = Observed::Unknown(why.to_owned());
+        },
         (Material::File(cert), Material::File(key)) => {
             let mounts = mounts_for(reader, profile, &state.id)?;
             let [cert, key] =

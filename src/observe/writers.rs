@@ -127,9 +127,13 @@ impl Writers<'_> {
         ca: &AuthorityState,
         key_owner: Option<u32>,
     ) -> bool {
-        leaf.cert().is_some()
-            && !is_proved(leaf, ca)
-            && self.file_of_account(leaf, ca, key_owner).is_some()
+        let is_of_other = if self.disk.has_secrets() {
+            // A management cluster can give the right to change a single Secret.
+            cert_file(leaf).parent() != ca.key_path.parent()
+        } else {
+            self.file_of_account(leaf, ca, key_owner).is_some()
+        };
+        leaf.cert().is_some() && !is_proved(leaf, ca) && is_of_other
     }
 
     /// Whether such an account may have put there what the CA signed for somebody else.

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use crate::diagnose::defect;
 use crate::diagnose::defect::RenewBefore;
-use crate::host::fs::{Disk, Readers, StoreError, write_together};
+use crate::host::fs::{Disk, Readers, StoreError, absolute, write_together};
 use crate::node::inventory::AuthorityState;
 use crate::observe::Depth;
 use crate::ops::target::Target;
@@ -191,7 +191,7 @@ pub fn write_new(path: &Path, text: &str) -> Result<Vec<Made>, CaError> {
 
 /// Writes new files into a directory, which is created if it is missing. After an error, none of them is there.
 pub fn write_all(out: &Path, files: Vec<NewFile>, readers: Readers) -> Result<Vec<Made>, CaError> {
-    let at = std::path::absolute(out.join(".")).unwrap_or_else(|_| out.to_path_buf());
+    let at = absolute(&out.join("."));
     if readers == Readers::OwnerAlone {
         // Whoever can replace a new CA key before it is installed has the cluster.
         Disk::open(Path::new("/"))?.refuse_others(at.parent().unwrap_or(&at))?;

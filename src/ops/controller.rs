@@ -7,8 +7,10 @@ use std::time::Duration;
 use crate::host::fs::StoreError;
 use crate::node::inventory::Inventory;
 use crate::node::profile::secrets::PAUSED;
+use crate::ops::failure::RescueError;
+use crate::ops::rescue;
 use crate::ops::target::Target;
-use crate::plan::Plan;
+use crate::plan::{Plan, Policy};
 
 /// How long the controller may take to answer. Kamaji's takes seconds.
 pub const PATIENCE: Duration = Duration::from_secs(30);
@@ -37,7 +39,7 @@ pub fn managed(
     Ok(managed.map(|secret| secret.name).collect())
 }
 
-/// Asks the controller to renew these Secrets. Returns those that it renewed: none if it does not run.
+/// Asks the controller to renew these Secrets. Returns those for which it answered: none if it does not run.
 pub fn renew(target: &Target, names: &[String]) -> Result<Vec<String>, StoreError> {
     let secrets = target.profile.secrets.as_ref();
     match secrets.and_then(|secrets| secrets.renewal.as_ref()) {
@@ -46,4 +48,36 @@ pub fn renew(target: &Target, names: &[String]) -> Result<Vec<String>, StoreErro
             .ask_for_renewal(names, &rule.annotation, PATIENCE),
         None => Ok(Vec::new()),
     }
+}
+
+/// Plans what the controller has left. Whoever can change a Secret can give its answer, so only a sound certificate that is not the
+/// one from `before` counts as renewed.
+pub fn rest(
+    target: &Target,
+    before: &Inventory,
+    policy: &Policy,
+) -> Result<(Inventory, Plan), RescueError> {
+    let mut rest = Policy {
+        all: false,
+        ..policy.clone()
+    };
+    let (now, due) = rescue::plan(target, &rest)?;
+    if !policy.all {
+        return Ok((now, due));
+    }
+    let is_due = |id: &str| {
+        due.phases
+            .commit
+            .iter()
+            .any(|commit| commit.credential == id)
+    };
+    let renewed = now.credentials.iter().filter(|leaf| {
+        !is_due(&leaf.id)
+            && before
+                .credential(&leaf.id)
+                .is_some_and(|old| old.cert() != leaf.cert())
+    });
+    rest.skip.extend(renewed.map(|leaf| leaf.id.clone()));
+    rest.all = true;
+    rescue::plan(target, &rest)
 }

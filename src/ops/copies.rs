@@ -38,7 +38,13 @@ pub struct Elsewhere<'a> {
 
 impl Elsewhere<'_> {
     fn open(&self) -> Result<RunDir, RescueError> {
-        RunDir::on_host(self.directory).map_err(|error| failed(self.directory, error.into()))
+        let opened = RunDir::on_host(self.directory);
+        let opened = opened.map_err(|error| failed(self.directory, error.into()))?;
+        // A user may have mounted another disk there since the path was checked.
+        if self.readers.is_none() && opened.medium().is_some() {
+            return Err(failed(self.directory, CopyError::Readable));
+        }
+        Ok(opened)
     }
 }
 

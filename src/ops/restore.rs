@@ -1,14 +1,14 @@
 //! Makes and restores backups. A restore is a plan, so the journal records it and `rollback` undoes it.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Component, Path};
 
 use zeroize::Zeroizing;
 
 use crate::apply::backup::{self, AuthorityKeys, Backup};
 use crate::apply::journal::{self, RunEnd};
 use crate::apply::run_dir;
-use crate::host::fs::{Disk, RunDir, StoreError, medium};
+use crate::host::fs::{Disk, RunDir, StoreError, absolute, medium};
 use crate::host::parallel;
 use crate::node::inventory::{Inventory, Node, Rotations};
 use crate::node::location::{Meta, Observed, Place, Version};
@@ -192,7 +192,7 @@ pub fn read_copy(target: &Target, directory: &Path) -> Result<Backup, RescueErro
     }
     // Exported Secrets are values of files that the caller has checked.
     if target.profile.secrets.is_none() {
-        let path = std::path::absolute(directory).unwrap_or_else(|_| directory.to_path_buf());
+        let path = absolute(directory);
         Disk::open(Path::new("/"))?.refuse_others(&path)?;
         // Links lead to other files of the copy, as on the node.
         let mut places = backup.manifest.entries.keys();
@@ -370,7 +370,11 @@ pub fn is_earlier_copy(target: &Target, path: &Path, digest: Digest) -> Result<b
         .state
         .root()
         .join(state.strip_prefix("/").unwrap_or(state));
-    Ok(!path.starts_with(state) && origin::is_superseded(target, Kind::Backup, digest)?)
+    // A stick can be mounted below the state directory, or be named from there.
+    let is_kept = path.starts_with(&state)
+        && !path.components().any(|part| part == Component::ParentDir)
+        && medium(path)? == medium(&state)?;
+    Ok(!is_kept && origin::is_superseded(target, Kind::Backup, digest)?)
 }
 
 /// The id of what got a new key or other trusted keys by a plan. The node itself may have lost all files with that id.

@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 use crate::diagnose::defect::{self, RenewBefore};
-use crate::host::fs::{Disk, Readers, complete_together};
+use crate::host::fs::{Disk, Readers, StoreError, absolute, complete_together};
 use crate::node::inventory::AuthorityState;
-use crate::node::location::{Blob, Observed, Place};
+use crate::node::location::{Blob, Kind, Observed, Place};
 use crate::node::profile::source;
 use crate::observe::Depth;
 use crate::ops::ca::{CaError, Made, NewFile, write_all};
@@ -47,6 +47,14 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
     let inventory = target.observe(false, Depth::Files)?;
     let own = source::first(&software.directory, profile, &inventory.facts);
     let own = own.map_or_else(PathBuf::new, |fact| fact.value.into());
+    let host = Disk::open(Path::new("/"))?;
+    if out.is_dir() {
+        refuse_files_of_others(&host, &absolute(out))?;
+    }
+    let is_of_ca = |name: &str| {
+        let mut cas = inventory.authorities.iter();
+        cas.any(|ca| ca.cert_path.ends_with(name) || ca.key_path.ends_with(name))
+    };
     let mut files = Vec::new();
     let mut is_forced = false;
     for authority in &inventory.authorities {
@@ -65,7 +73,7 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
             return Err(CaError::NoKey(authority.cert_path.clone()));
         };
         let (cert, key) = (out.join(cert), out.join(key));
-        complete_together(cert.parent().unwrap_or(&cert), [".crt", ".key"])
+        complete_together(cert.parent().unwrap_or(&cert), is_of_ca)
             .map_err(|error| half(error.into()))?;
         if !cert.exists() {
             renew(target, authority, inventory.at, (&cert, &key)).map_err(half)?;
@@ -78,10 +86,8 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
             sha256: None,
         });
     }
-    let directories = files.iter().filter_map(|made| made.path.parent());
-    directories
-        .chain([out])
-        .try_for_each(refuse_files_of_others)?;
+    // Another user may have made the directory meanwhile.
+    refuse_files_of_others(&host, &absolute(out))?;
     let force = if is_forced { " --force" } else { "" };
     let take = format!("{} {}{force}", software.rotate_ca, out.display());
     Ok(Staged {
@@ -91,12 +97,20 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
     })
 }
 
-/// The server also takes files that rescue-kit does not write, such as the key for tokens.
-fn refuse_files_of_others(directory: &Path) -> Result<(), CaError> {
-    let (host, directory) = (Disk::open(Path::new("/"))?, absolute(directory));
-    host.refuse_others_in(&directory)?;
-    for (name, _) in host.list(&directory)? {
-        host.refuse_others(&directory.join(name))?;
+/// The server also takes files that rescue-kit does not write, such as the key for tokens. In a copy, a link can lead back to the stick.
+fn refuse_files_of_others(host: &Disk, directory: &Path) -> Result<(), StoreError> {
+    host.refuse_others_in(directory)?;
+    for (name, kind) in host.list(directory)? {
+        let path = directory.join(name);
+        host.refuse_others(&path)?;
+        match kind {
+            Kind::Directory => refuse_files_of_others(host, &path)?,
+            Kind::File => {},
+            Kind::Link | Kind::Special => {
+                let why = "is neither a file nor a directory".to_owned();
+                return Err(StoreError::Refused { path, why });
+            },
+        }
     }
     Ok(())
 }
@@ -202,8 +216,4 @@ fn read(disk: &Disk, path: &Path) -> Result<Zeroizing<Vec<u8>>, CaError> {
         Observed::Present((_, Blob::File(text))) => Ok(text),
         _ => Err(CaError::Unreadable(path.to_path_buf())),
     }
-}
-
-fn absolute(path: &Path) -> PathBuf {
-    std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf())
 }

@@ -141,7 +141,9 @@ impl Target {
         let state = if choice.state_dir.is_absolute() {
             Disk::open(host)?
         } else if choice.cluster.is_some() {
-            Disk::open(&choice.root)?
+            let root = Disk::open(&choice.root)?;
+            root.refuse_root_of_user()?;
+            root
         } else {
             disk.again()?
         };

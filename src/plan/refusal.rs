@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
-use crate::node::inventory::{AuthorityState, CredentialState, Inventory, Placement, Scope};
+use crate::node::inventory::{AuthorityState, CredentialState, Inventory, Placement};
 use crate::node::location::{Observed, Place};
 use crate::pki::cert::Cert;
 use crate::pki::name::quoted_path;
@@ -39,6 +39,7 @@ pub(super) fn why_unable_to_sign(
         });
     };
     let text = first.text(now);
+    let may_get_key = authority.may_get_key(inventory);
     Some(match first {
         Defect::Expired(_) => {
             let remedy = if authority.pairs() == Some(true)
@@ -50,13 +51,12 @@ pub(super) fn why_unable_to_sign(
             };
             (Code::CaExpired, about(cert, text), remedy)
         },
-        // No hint may ask for a key in a place that another account has prepared, or that is applied to a management cluster.
-        Defect::KeyMissing if authority.may_be_planted || inventory.scope == Scope::Secrets => (
+        Defect::KeyMissing if !may_get_key => (
             Code::CaKeyMissing,
             about(key, text),
             Remedy::RequestCertificates,
         ),
-        Defect::KeyMismatch | Defect::KeyUnreadable(_) if authority.may_be_planted => (
+        Defect::KeyMismatch | Defect::KeyUnreadable(_) if !may_get_key => (
             Code::CaKeyUnusable,
             about(key, text),
             Remedy::RequestCertificates,
@@ -110,8 +110,7 @@ fn is_foreign(authority: &AuthorityState, inventory: &Inventory) -> bool {
     signed.peek().is_some() && signed.all(|signed| !signed)
 }
 
-/// Refuses to write a certificate or its key over the file of a CA or of the key that signs tokens, whatever path leads there, and into
-/// another tenant's Secret.
+/// Refuses to write a certificate or its key over the file of a CA or of the key that signs tokens, whatever path leads there.
 pub(super) fn taken_file(issued: &Issued, new: &[Replacement]) -> Option<Finding> {
     let (credential, inventory) = (issued.credential, issued.inventory);
     let authorities = inventory.authorities.iter();
@@ -135,26 +134,20 @@ pub(super) fn taken_file(issued: &Issued, new: &[Replacement]) -> Option<Finding
         let mut taken = taken.iter();
         taken.any(|other| other.as_path() == *path || (own.is_some() && own == content(other)))
     };
-    let credentials = inventory.credentials.iter();
-    let own: Vec<&Path> = credentials.filter_map(|one| one.path().parent()).collect();
-    let is_elsewhere = |path: &&Path| {
-        let secret = path.parent();
-        inventory.scope == Scope::Secrets && secret.is_none_or(|secret| !own.contains(&secret))
-    };
     let mut files = new.iter().filter_map(|new| match &new.at {
         Place::File(path) => Some(path.as_path()),
         Place::Entry(_) => None,
     });
-    let (path, what) = files.find_map(|path| match path {
-        path if is_taken(&path) => Some((path, "of a CA or of the key that signs tokens")),
-        path if is_elsewhere(&path) => Some((path, "of a Secret that is not this tenant's")),
-        _ => None,
-    })?;
+    let path = files.find(is_taken)?;
     Some(Finding {
         code: Code::Mismatch,
         severity: Severity::Critical,
         subject: credential.id.clone(),
-        text: format!("{} ({}) has the file {what}", credential.id, path.display()),
+        text: format!(
+            "{} ({}) has the file of a CA or of the key that signs tokens",
+            credential.id,
+            path.display()
+        ),
         remedy: Remedy::from("correct that path in its configuration")
             .or(Remedy::Skip(credential.id.clone())),
     })

@@ -100,6 +100,10 @@ pub fn verify(inventory: &Inventory) -> Verification {
             .find(about_cert)
             .map(|d| d.text(inventory.at));
         checks.push(Check::new(CheckKind::Validity, &authority.id, first));
+        checks.extend(authority.crowded.first().map(|path| {
+            let why = format!("has a second certificate in {}", path.display());
+            Check::new(CheckKind::Readable, &authority.id, Some(why))
+        }));
     }
     for credential in &inventory.credentials {
         checks.extend(of_credential(credential, inventory));

@@ -1068,3 +1068,65 @@ fn trust_takes_no_key_whose_algorithm_was_changed() {
         refused 'RSA key with malformed parameters' ca rotate trust --from new --yes"#;
     with_stick("ext4", script);
 }
+
+/// A virtual machine can get a stick as a plain disk.
+#[test]
+fn a_disk_that_is_mounted_as_the_manual_says_counts_as_a_stick() {
+    let script = r"chown 0 image; rk backup create --to stick
+        mount -o remount,nosymfollow stick
+        refused 'encrypt it' backup create --to stick";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn leftovers_on_a_stick_delay_no_copy() {
+    let script = r#"for n in $(seq 150); do : >stick/.backup-$n.new; done
+        age-keygen -o identity 2>/dev/null; rk backup create --to stick --encrypt-to "$(age-keygen -y identity)"
+        [ "$(ls -A stick | grep -c 'new$')" = 50 ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_disk_that_is_mounted_after_the_check_gets_no_plain_copy() {
+    let script = r#"mkdir place
+        user='|grep -q "stopped by"; mount --bind stick place; kill -CONT "$(cat pid)"; cat >/dev/null'
+        strace -o "$user" -e trace=fsync -e inject=fsync:signal=STOP:when=1 \
+            sh -c 'echo $$ >pid; exec "$0" run --all --yes --backup-to place' "$binary" && exit 1
+        [ -z "$(find stick/ -type f)" ]"#;
+    let said = with_stick("ext4", script).stderr;
+    assert!(said.contains("other users"), "{said}");
+}
+
+#[test]
+fn a_part_of_a_stick_counts_as_a_stick() {
+    let script = r"truncate --size 64M whole; chown 1000 whole; disk=$(losetup --find --show whole); trap 'losetup -d $disk' EXIT
+        mkfs.ext4 -q -E offset=1048576 $disk 32M; mkdir part; mount -o loop,offset=1048576 $disk part
+        refused removable ca rotate begin --out part/new --yes";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_stick_below_the_state_directory_brings_no_earlier_copy() {
+    let script = r#"rm stick; mkdir stick; mount --bind "$odd" stick
+        carry_backup; old=$(cd stick; echo backup-*); state=root/var/lib/rescue-kit
+        mkdir new; echo >"$pki/other"; rk run --all --yes --backup-to new
+        refused 'is not the last copy' backup restore "$state/../../../../stick/$old" --yes
+        mkdir $state/stick; mount --bind stick $state/stick
+        refused 'is not the last copy' backup restore "$state/stick/$old" --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_name_falsifies_the_digest_of_the_copies() {
+    let script = r#"rk ca rotate begin --out ca --yes; rk sa rotate begin --out sa --yes
+        for made in 'touch' 'mkdir'; do
+            name=a; [ $made = mkdir ] || name=$(printf 'a\nb')
+            $made "ca/$name.crt" "sa/$name.pub"
+            refused 'can falsify the digest' ca rotate trust --from ca --yes
+            refused 'can falsify the digest' run --ca-from ca --yes
+            refused 'can falsify the digest' sa rotate trust --from sa --yes
+            rm -r "ca/$name.crt" "sa/$name.pub"
+        done
+        rk ca rotate trust --from ca --yes"#;
+    with_stick("ext4", script);
+}

@@ -80,14 +80,20 @@ const PAUSE: &str = r#"
     kubectl --namespace tenant-b patch secret $secret --patch '{"data":{"front-proxy-client.crt":"eA=="}}'
     exits 5 apply plan.json --yes
     kubectl --namespace tenant-b annotate tenantcontrolplane tenant kamaji.clastix.io/paused-
-    (
-        kubectl --namespace tenant-b wait --timeout 60s secret $secret \
-            --for jsonpath='{.metadata.annotations.certs\.kamaji\.clastix\.io/rotate}'
-        kubectl --namespace tenant-b patch secret $secret --patch '{"data":{"front-proxy-client.crt":"'"$good"'"},
+    answer() {
+        until kubectl --namespace tenant-b get secret $secret --output json | grep -q '/rotate": ""'; do ((SECONDS < 900)); done
+        kubectl --namespace tenant-b patch secret $secret --patch '{"data":{"front-proxy-client.crt":"'"$1"'"},
             "metadata":{"annotations":{"certs.kamaji.clastix.io/rotate":"2026-12-20T12:00:00Z"}}}'
-    ) &
-    exits 0 run --yes --only front-proxy-client
-    grep "the operator renewed $secret" said
+    }
+    answer "$good" &
+    exits 0 run --yes --only front-proxy-client --all
+    grep "the operator answered for $secret" said
+    if grep issued said; then exit 1; fi
+    # An answer alone renews nothing.
+    answer "$good" &
+    exits 0 run --yes --only front-proxy-client --all
+    grep "the operator answered for $secret" said
+    grep "issued 1 certificates" said
     exits 0 run --yes --only front-proxy-client --all
     grep "issued 1 certificates" said
     exits 0 rollback --yes

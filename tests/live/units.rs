@@ -47,6 +47,21 @@ fn p_expired_units_that_run_come_back() {
 }
 
 #[test]
+fn p_a_control_plane_without_a_kubelet_works() {
+    let lab = ControlPlane::units();
+    lab.lab("wait", &[]);
+    lab.shell(
+        "cp1",
+        "systemctl disable --now kubelet; rm /etc/systemd/system/kubelet.service; systemctl daemon-reload",
+    );
+    lab.kubectl("cp1", &["delete", "node", "cp1"]).ok();
+    let lease = ["delete", "leases", "--all", "--namespace=kube-node-lease"];
+    lab.kubectl("cp1", &lease).ok();
+    lab.kit("cp1", &["run", "--all", "--yes"]).ok();
+    lab.kit("cp1", &["verify"]).ok();
+}
+
+#[test]
 fn p_a_renewal_of_running_units_is_undone() {
     let lab = ControlPlane::units();
     expire_due(&lab);

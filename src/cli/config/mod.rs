@@ -12,7 +12,7 @@ use crate::cli::exit::Exit;
 use crate::cli::patterns;
 use crate::diagnose::defect::RenewBefore;
 use crate::host::clock;
-use crate::host::fs::{Disk, StoreError, medium, open_confined, rights, too_large};
+use crate::host::fs::{Disk, StoreError, absolute, medium, open_confined, rights, too_large};
 use crate::host::removable::Medium;
 use crate::node::profile::{Profile, duration};
 use crate::ops::origin::{Approval, Signed};
@@ -22,7 +22,7 @@ use crate::pki::cert_template::Template;
 use crate::pki::digest::Digest;
 use crate::pki::issue::SHORTEST_VALIDITY;
 use crate::pki::key::KeyAlgorithm;
-use crate::pki::name::quoted_path;
+use crate::pki::name::{quoted_path, word};
 use crate::pki::pem;
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
@@ -39,7 +39,7 @@ pub const ENV: &str = "RESCUE_KIT_";
 pub fn choice(global: &Global) -> Result<Choice, Failure> {
     let system = clock::system_now();
     let stated = stated(global)?;
-    let root = std::path::absolute(&global.root).unwrap_or_else(|_| global.root.clone());
+    let root = absolute(&global.root);
     let live = root == Path::new("/");
     // The links of a copied tree must not lead to the state of this machine.
     let inside = global.state_dir.strip_prefix(&root).ok().filter(|_| !live);
@@ -230,6 +230,7 @@ pub fn selection(args: &Selection, profile: &Profile) -> Result<Policy, Failure>
 
 /// Reads the CA certificates `ID.crt` of a directory.
 fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>, Failure> {
+    refuse_uncomparable(dir, "crt")?;
     let mut given = BTreeMap::new();
     for id in profile.authority.keys() {
         let path = dir.join(format!("{id}.crt"));
@@ -274,6 +275,28 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
         return Err(Failure::usage(text, "rescue-kit ca export --out DIR"));
     }
     Ok(given)
+}
+
+/// Refuses a directory for which `sha256sum -- *.ENDING` can print the lines of other files: busybox does not escape a newline in a name,
+/// and uutils stops at a directory.
+fn refuse_uncomparable(dir: &Path, ending: &str) -> Result<(), Failure> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let mut paths = entries.map(|entry| entry.path());
+    let misleads = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        path.extension().is_some_and(|found| found == ending)
+            && (name.contains('\n') || !path.is_file())
+    };
+    let Some(path) = paths.find(misleads) else {
+        return Ok(());
+    };
+    let text = format!(
+        "`{}` in {} is no regular file with a name of one line, so it can falsify the digest of the copies",
+        word(&path.file_name().unwrap_or_default().to_string_lossy()),
+        dir.display()
+    );
+    let hint = "copy the original files again, to a new directory";
+    Err(Failure::new(Exit::Refused, text, hint))
 }
 
 /// Fails for an id that is no CA of the profile.
@@ -490,7 +513,7 @@ fn name_a_copy(command: &str, text: String) -> Failure {
 /// Refuses a root that is this machine under another name: a command for a copy would change the running node.
 fn refuse_disguised(root: &Path) -> Result<(), Failure> {
     let host = Path::new("/");
-    let at = std::path::absolute(root).unwrap_or_else(|_| root.to_path_buf());
+    let at = absolute(root);
     if at != host && at.canonicalize().is_ok_and(|real| real == host) {
         let text = format!("{} is this machine itself", root.display());
         let hint = "to work on this machine, leave --root out";

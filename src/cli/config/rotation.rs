@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::cli::config::{authorities, bounded, refuse_changeable};
+use crate::cli::config::{authorities, bounded, refuse_changeable, refuse_uncomparable};
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
 use crate::node::profile::Profile;
@@ -64,6 +64,7 @@ fn refuse_broken_chain(path: &Path, chain: &[Cert]) -> Result<(), Failure> {
 /// Reads the new key pairs: `ID.pub`, and `ID.key` if the directory has it.
 pub fn new_pairs(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, NewPair>, Failure> {
     refuse_changeable(dir)?;
+    refuse_uncomparable(dir, "pub")?;
     let mut pairs = BTreeMap::new();
     for id in profile.keypair.keys() {
         let path = dir.join(format!("{id}.pub"));

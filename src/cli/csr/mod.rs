@@ -336,7 +336,12 @@ fn refuse_unproved(args: &Sign) -> Result<(), Failure> {
     }
     let refusal = |place: String| {
         let text = format!("{place}, so somebody may have added a request of his own");
-        let hint = "type the digest that `csr generate` printed: --sha256 DIGEST; only if nobody else had the disk: --without-digest";
+        let way = if pipe::is_stdio(&args.folder) {
+            "carry a folder, whose digest is printed: rescue-kit csr generate --out DIR"
+        } else {
+            "type the digest that `csr generate` printed: --sha256 DIGEST"
+        };
+        let hint = format!("{way}; only if nobody else had the disk: --without-digest");
         Err(Failure::new(Exit::Refused, text, hint))
     };
     if pipe::is_stdio(&args.folder) {

@@ -8,7 +8,6 @@ use crate::cli::error::Failure;
 use crate::cli::execution::{self, silence};
 use crate::cli::exit::Exit;
 use crate::cli::guided::{Ready, Visit};
-use crate::cli::patterns;
 use crate::cli::terminal::question::Reply;
 use crate::cli::terminal::stderr;
 use crate::host::fs::RunDir;
@@ -115,7 +114,7 @@ impl Visit<'_> {
             .free_bytes(&self.target.look.state_dir)
             .map_or_else(|_| "unknown".to_owned(), size);
         let text = format!(
-            "The backup is written to {} ({free} free) before the first change. Choose a place for a second copy. On a stick, it has all keys, encrypted with a passphrase of 12 or more characters. Elsewhere, it has no keys of CAs and tokens, but the administrator's key in clear:",
+            "The backup is written to {} ({free} free) before the first change. Choose a place for a second copy. It has all keys, encrypted with a passphrase of 12 or more characters:",
             here.display()
         );
         stderr(&format!("\n{}", screens::paragraph(&text)));
@@ -152,9 +151,9 @@ impl Visit<'_> {
                 },
             },
         };
-        let is_foreign = |to: &String| patterns::is_foreign(Path::new(to));
-        answers.has_passphrase = answers.backup_to.as_ref().is_some_and(is_foreign)
-            && context::variable("ENCRYPT_TO").is_none();
+        // Wherever it goes: a stick can look like a disk of this machine.
+        answers.has_passphrase =
+            answers.backup_to.is_some() && context::variable("ENCRYPT_TO").is_none();
         Ok(Step::Answered)
     }
 

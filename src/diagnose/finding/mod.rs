@@ -404,6 +404,10 @@ fn authority_findings(
         Severity::Warning
     };
     let leave_out = || leave_out(&authority.id, inventory);
+    let last_resort = || match leave_out() {
+        Remedy::Nothing => "take its files from a backup: rescue-kit backup list".into(),
+        remedy => remedy,
+    };
     let judge = |defect: &Defect| {
         let (code, severity, remedy) = match defect {
             Defect::Expired(_) if authority.is_elsewhere() => {
@@ -420,7 +424,7 @@ fn authority_findings(
                 let remedy = format!("rescue-kit ca renew {}", authority.id).into();
                 (Code::CaExpiring, Severity::Warning, remedy)
             },
-            Defect::KeyMissing if authority.may_be_planted => (
+            Defect::KeyMissing if !authority.may_get_key(inventory) => (
                 Code::CaKeyMissing,
                 when_needed,
                 Remedy::RequestCertificates.or(leave_out()),
@@ -432,7 +436,7 @@ fn authority_findings(
                 (Code::CaKeyMissing, when_needed, remedy)
             },
             Defect::KeyMismatch | Defect::KeyUnreadable(_) => {
-                (Code::CaKeyUnusable, when_needed, leave_out())
+                (Code::CaKeyUnusable, when_needed, last_resort())
             },
             Defect::Unreadable(_) if authority.cert().is_some() => {
                 let remedy = certificate_source(authority, inventory);
@@ -442,7 +446,7 @@ fn authority_findings(
                 let remedy = certificate_source(authority, inventory).or(leave_out());
                 (Code::CaUnusable, Severity::Critical, remedy)
             },
-            _ => (Code::CaUnusable, Severity::Critical, leave_out()),
+            _ => (Code::CaUnusable, Severity::Critical, last_resort()),
         };
         let is_about_key = matches!(code, Code::CaKeyMissing | Code::CaKeyUnusable);
         let path = if is_about_key {
@@ -535,7 +539,11 @@ fn rotation_finding(authority: &AuthorityState) -> Option<Finding> {
 fn leave_out(authority: &str, inventory: &Inventory) -> Remedy {
     let credentials = inventory.credentials.iter();
     let signed = credentials.filter(|credential| credential.signer == authority);
-    Remedy::LeaveOut(signed.map(|credential| credential.id.clone()).collect())
+    let ids: Vec<String> = signed.map(|credential| credential.id.clone()).collect();
+    if ids.is_empty() {
+        return Remedy::Nothing;
+    }
+    Remedy::LeaveOut(ids)
 }
 
 fn credential_findings(

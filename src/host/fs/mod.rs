@@ -4,7 +4,7 @@
 //! leads out of it. Reading changes nothing, access times included where permitted.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 
@@ -35,6 +35,11 @@ pub use together::{Readers, complete_together, write_together};
 
 use crate::host::kube::KubeError;
 use lock::OptionalHolder;
+
+/// The path from `/`, without resolving links. It stays as it is if it is empty or the working directory is gone; opening it fails then.
+pub fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf())
+}
 
 /// Why a file operation failed.
 ///

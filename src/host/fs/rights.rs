@@ -18,13 +18,12 @@ use super::descriptor::file_type;
 use super::disk::{Disk, check};
 use super::walk::{MAX_LINKS, entry, read_link, walk_with};
 use super::{StoreError, failed};
-use crate::host::removable::{is_on_root_file_system, mount_table};
+use crate::host::removable::{is_on_root_file_system, may_be_fuse, mount_table};
 use crate::node::location::{Blob, Observed, Place};
 use crate::node::passwd;
 pub use crate::node::passwd::FIRST_USER;
 
-/// `FUSE_SUPER_MAGIC` and `PROC_SUPER_MAGIC` of `linux/magic.h`.
-const FUSE: i64 = 0x6573_5546;
+/// `PROC_SUPER_MAGIC` of `linux/magic.h`.
 pub const PROC: i64 = 0x9fa0;
 
 /// The account `nobody`.
@@ -177,10 +176,7 @@ pub(super) fn is_of_process(file: BorrowedFd<'_>) -> bool {
 
 /// The user who mounted the file system of a file, if it is a program (FUSE), which can say anything about owners and modes.
 pub(super) fn mounter(file: BorrowedFd<'_>, stat: &Stat) -> Option<u32> {
-    // The program of a user may also refuse to say what it is.
-    if is_on_root_file_system(stat)
-        || rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type != FUSE)
-    {
+    if is_on_root_file_system(stat) || !may_be_fuse(file) {
         return None;
     }
     let device = format!("{}:{}", major(stat.st_dev), minor(stat.st_dev));

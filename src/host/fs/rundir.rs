@@ -21,6 +21,7 @@ use super::descriptor::{
 };
 use super::lock::{self, Lock};
 use super::{StoreError, failed, is_plain, retry};
+use crate::host::removable::Medium;
 
 /// The largest file that is read from a run directory: 64 MiB.
 pub const LIMIT: u64 = 64 << 20;
@@ -57,6 +58,11 @@ impl RunDir {
     /// The path on this host, root included, for messages.
     pub fn path(&self) -> PathBuf {
         self.0.path.clone()
+    }
+
+    /// The medium of the open directory; `None` for a disk of this machine.
+    pub fn medium(&self) -> Option<Medium> {
+        Medium::of(self.0.directory.as_fd())
     }
 
     /// Writes a file atomically and syncs it.
@@ -302,23 +308,20 @@ impl RunDir {
         sync_directory(entry.directory().as_fd(), &entry.path)
     }
 
-    /// Deletes what interrupted writes of files with this beginning left: temporary files that no process has locked.
+    /// Deletes what interrupted writes of files with this beginning left: up to 100 temporary files that no process has locked.
     pub fn remove_interrupted(&self, start: &str) -> Result<(), StoreError> {
         let start = format!(".{start}");
+        let is_free = |file| {
+            rustix::fs::flock(file, FlockOperation::NonBlockingLockExclusive)
+                != Err(Errno::WOULDBLOCK)
+        };
         let names = self.list("")?.into_iter();
-        for name in
-            names.filter(|name| name.starts_with(&start) && name.strip_suffix(".new").is_some())
-        {
-            let is_free = |file| {
-                rustix::fs::flock(file, FlockOperation::NonBlockingLockExclusive)
-                    != Err(Errno::WOULDBLOCK)
-            };
+        let left = names
+            .filter(|name| name.starts_with(&start) && name.strip_suffix(".new").is_some())
             // What is not a file was not left by a write, but by another user of the directory.
-            if self.open(&name).is_ok_and(|file| file.is_some_and(is_free)) {
-                self.remove_file(&name)?;
-            }
-        }
-        Ok(())
+            .filter(|name| self.open(name).is_ok_and(|file| file.is_some_and(is_free)));
+        // Each takes a sync, and a prepared stick can have millions.
+        left.take(100).try_for_each(|name| self.remove_file(&name))
     }
 
     /// Lists a directory (`""` is this one), sorted, without names that are not UTF-8. An absent directory is empty.

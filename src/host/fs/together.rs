@@ -67,11 +67,13 @@ pub fn write_together(
 }
 
 /// Ends what an interrupted [`write_together`] left in a directory of this host: completes it, or removes it. Refuses other
-/// files than those with one of these endings.
-pub fn complete_together(directory: &Path, endings: [&str; 2]) -> Result<(), StoreError> {
+/// files than the expected ones.
+pub fn complete_together(
+    directory: &Path,
+    is_expected: impl Fn(&str) -> bool,
+) -> Result<(), StoreError> {
     if directory.is_dir() {
-        RunDir::on_host(directory)?
-            .complete(|name| endings.iter().any(|ending| name.ends_with(ending)))?;
+        RunDir::on_host(directory)?.complete(is_expected)?;
     }
     Ok(())
 }

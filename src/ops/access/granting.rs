@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::apply::run_dir::{self, Run};
 use crate::host::fs::rights::{FIRST_USER, NOBODY};
-use crate::host::fs::{Disk, Rights, RunDir, StoreError};
+use crate::host::fs::{Disk, Rights, RunDir, StoreError, absolute};
 use crate::node::inventory::Inventory;
 use crate::node::passwd::Account;
 use crate::ops::failure::{AccessError, RescueError};
@@ -83,7 +83,7 @@ pub fn write_new(path: &Path, bytes: &[u8]) -> Result<(), AccessError> {
 
 /// The rights for a new file: those of the user who can change its directory.
 fn rights_beside(path: &Path) -> Result<Rights, StoreError> {
-    let at = std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf());
+    let at = absolute(path);
     let host = Disk::open(Path::new("/"))?;
     host.rights_to_write(
         at.parent().unwrap_or(&at),
@@ -93,7 +93,7 @@ fn rights_beside(path: &Path) -> Result<Rights, StoreError> {
 
 fn is_in_a_home(path: &Path) -> Result<bool, StoreError> {
     let accounts = Disk::open(Path::new("/"))?.accounts()?;
-    let at = std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf());
+    let at = absolute(path);
     // Those of the system have homes such as `/dev` and `/var/spool`.
     let is_of_person = |account: &Account| account.uid == 0 || account.uid >= FIRST_USER;
     let mut accounts = accounts.into_iter().filter(is_of_person);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::apply::run_dir;
 use crate::diagnose::finding::{Code, Finding, Severity};
-use crate::host::fs::{Readers, RunDir, complete_together, write_together};
+use crate::host::fs::{Readers, RunDir, absolute, complete_together, write_together};
 use crate::host::parallel;
 use crate::node::inventory::{AuthorityState, CredentialState, Inventory};
 use crate::node::location::{Blob, Observed, Place};
@@ -126,9 +126,11 @@ pub fn generate(
     out: Option<&Path>,
 ) -> Result<Generated, CsrError> {
     refuse_state_elsewhere(target)?;
-    let out = out.map(|out| std::path::absolute(out).unwrap_or_else(|_| out.to_path_buf()));
+    let out = out.map(absolute);
     if let Some(out) = &out {
-        complete_together(out, [".csr", MANIFEST])?;
+        complete_together(out, |name| {
+            name.strip_suffix(".csr").is_some() || name == MANIFEST
+        })?;
         // A request that was there before would pass for one of this node.
         let is_taken = |name: &OsString| {
             name == MANIFEST || name.to_string_lossy().to_lowercase().ends_with("csr")

@@ -223,6 +223,17 @@ fn given(
 ) -> Result<Result<Given, Vec<Finding>>, CsrError> {
     let file = format!("{id}.crt");
     let refuse = |why: &str, hint: &str| Ok(Err(vec![refusal(id, &format!("{file} {why}"), hint)]));
+    // Newest first.
+    let requests = pending.iter();
+    let requests = requests.filter_map(|one| Some((one, one.manifest.entry(id)?)));
+    let requests: Vec<(&Pending, &Entry)> = requests.collect();
+    // Before the file is read: a stick can have any number of them.
+    if requests.is_empty() {
+        return refuse(
+            "matches no request of this node",
+            "rescue-kit csr generate --out DIR",
+        );
+    }
     let text = files.read(&file, PEM_LIMIT)?.unwrap_or_default();
     let certs = match Cert::all_from_pem(&text) {
         Ok(certs) if certs.len() <= LONGEST => certs,
@@ -234,20 +245,13 @@ fn given(
         },
         Err(error) => return refuse(&error.to_string(), "copy the certificate in PEM again"),
     };
-    // Newest first.
-    let requests = pending.iter();
-    let requests = requests.filter_map(|one| Some((one, one.manifest.entry(id)?)));
-    let requests: Vec<(&Pending, &Entry)> = requests.collect();
     let asks = |cert: &Cert| {
         requests
             .iter()
             .position(|(_, entry)| entry.has_key_of(cert))
     };
     let answered = certs.iter().filter_map(asks).min().unwrap_or(0);
-    let Some((pending, entry)) = requests.get(answered) else {
-        let hint = "rescue-kit csr generate --out DIR";
-        return refuse("matches no request of this node", hint);
-    };
+    let (pending, entry) = requests[answered];
     let in_place = inventory.credential(id).and_then(CredentialState::cert);
     let was_installed = |(_, later): &(&Pending, &Entry)| history.installed_at(later).is_some();
     if answered > 0

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::host::fs::{Destination, Disk, RunDir, StoreError};
+use crate::host::fs::{Destination, Disk, RunDir, StoreError, absolute};
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::{self, AuditKey, Signatures};
 use crate::pki::utc::Utc;
@@ -119,7 +119,7 @@ pub fn build(
     former: ExistingKit,
 ) -> Result<Built, KitError> {
     let kit = Kit::new(files, key);
-    let out = std::path::absolute(out).unwrap_or_else(|_| out.to_path_buf());
+    let out = absolute(out);
     refuse_full_disk(&out, kit.bytes())?;
     let to = Destination::make(&out, 0o755)?;
     let old = match claim(&to.dir, former) {

@@ -141,7 +141,7 @@ fn the_report_shows_changes_and_manual_steps() {
         "systemctl restart kubelet &amp;&amp; true",
         "c02: done: replace /etc/kubernetes/pki/apiserver.crt",
         "63 ms",
-        "sha256sum -c SHA256SUMS",
+        "| cmp -s - SHA256SUMS",
     ] {
         assert!(page.contains(text), "{text}");
     }

@@ -205,7 +205,7 @@ impl Disk {
     }
 
     /// Asks the controller of a management cluster to renew these Secrets, and waits until it has answered for all, but no longer than
-    /// `patience`. Returns the names of those that it renewed.
+    /// `patience`. Returns the names of those that have an answer.
     pub fn ask_for_renewal(
         &self,
         names: &[String],

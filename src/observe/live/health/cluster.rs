@@ -2,6 +2,7 @@
 
 use crate::host::kube::{Kube, Lease};
 use crate::node::live_state::{Check, CheckKind};
+use crate::node::profile::Role;
 use crate::observe::clients::Access;
 use crate::observe::live::health::{failed, serving};
 use crate::pki::utc::Utc;
@@ -31,7 +32,7 @@ pub(super) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
     }
     let node = access.inventory.node_name();
     health.extend(serving::look(access, kube));
-    health.extend(node.map(|node| heartbeat(kube, node, now)));
+    health.extend(own_node(access, kube).map(|node| heartbeat(kube, node, now)));
     // Each node writes its own lease, and can so make the list unreadable.
     health.extend(match kube.leases("kube-node-lease") {
         Ok(leases) => other_nodes(&leases, node, now),
@@ -86,6 +87,15 @@ pub(crate) fn silent(leases: &[(String, Lease)], now: Utc) -> Vec<String> {
 /// At most five names, to keep messages short.
 pub(crate) fn first_few(names: &[String]) -> String {
     names[..names.len().min(5)].join(", ")
+}
+
+/// This machine's name as a node; `None` for a control plane without a kubelet, which is no node of its cluster.
+pub(super) fn own_node<'a>(access: &Access<'a>, kube: &Kube) -> Option<&'a str> {
+    access.inventory.node_name().filter(|node| {
+        // The layout may not know the unit of the kubelet.
+        access.profile.with_role(Role::Kubelet).is_some()
+            || !matches!(kube.lease("kube-node-lease", node), Ok(None))
+    })
 }
 
 fn heartbeat(kube: &Kube, node: &str, now: Utc) -> Check {

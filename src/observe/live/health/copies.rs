@@ -165,7 +165,7 @@ fn of_pods(kube: &Kube, anchors: &Anchors) -> Result<Option<Copy>, KubeError> {
     let listed = kube.each(OF_PODS, &mut |item| {
         let namespace = item["metadata"]["namespace"].as_str().unwrap_or_default();
         let text = item["data"]["ca.crt"].as_str().unwrap_or_default();
-        let state = anchors.compare(&certs_in(text));
+        let (state, _) = anchors.of_kubernetes(certs_in(text));
         differing += usize::from(state > Copied::Same);
         let is_worse = worst.as_ref().is_none_or(|(_, known)| state > *known);
         if state != Copied::Foreign && is_worse {

@@ -14,7 +14,7 @@ use crate::host::tls;
 use crate::node::live_state::{Check, CheckKind};
 use crate::node::profile::{RestartKind, Role};
 use crate::observe::clients::{Access, with_causes};
-use crate::observe::live::health::answered;
+use crate::observe::live::health::{answered, cluster};
 use crate::pki::cert::Cert;
 use crate::pki::name::quoted;
 use crate::pki::utc::Utc;
@@ -37,7 +37,7 @@ pub(super) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
     let node = access.inventory.node_name().unwrap_or("node");
     let patient = access.kube(WEBHOOK);
     health.extend(round_trip(patient.as_ref().unwrap_or(kube), node));
-    health.push(logs(access, kube, node));
+    health.extend(cluster::own_node(access, kube).map(|node| logs(access, kube, node)));
     aggregated(kube, access.inventory.at, health);
     for path in WEBHOOKS {
         webhooks(kube, path, access.inventory.at, health);
