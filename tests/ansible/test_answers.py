@@ -79,6 +79,12 @@ class AnswersOfNodes(unittest.TestCase):
             rescue_kit.ended("csr generate --out -", 0, left)
         self.assertFalse(rescue_kit.ended("csr sign -", 0, left)["failed"])
 
+    def test_keys_do_not_come_back_from_a_command_that_did_not_end(self):
+        with tempfile.TemporaryDirectory() as directory:
+            prepare = f"mkdir -p in/work; cd in; echo key | tee stdin >work/ca.key; echo : >command; exec sh {rescue_kit.ON_NODE.resolve()} session ''"
+            ran = subprocess.run(["sh", "-ec", prepare], cwd=directory, check=False, capture_output=True)
+        self.assertEqual((ran.returncode, set(rescue_kit.unpacked(ran.stdout))), (1, {"command", "start"}))
+
     def test_only_new_audits_are_written(self):
         with tempfile.TemporaryDirectory() as audits:
             pathlib.Path(audits, "known.tar.gz").write_text("first")

@@ -18,10 +18,18 @@ if [ "$how" = service ] && [ -d /run/systemd/system ]; then
 	# The service of an earlier task may still run, if that lost its connection.
 	while systemctl is-active --quiet rescue-kit.service; do sleep 1; done
 	systemd-run --quiet --collect --wait --unit=rescue-kit.service /bin/sh "$here/command" "$here"
+	# Any user can forge the signal that ends systemd-run.
+	while [ ! -s status ] && systemctl is-active --quiet rescue-kit.service; do sleep 1; done
 else
 	/bin/sh ./command "$here"
 fi </dev/null >start 2>&1
-status=$?
+if [ -s status ]; then
+	status=$(cat status)
+else
+	# The command has not deleted the files that came in, which may be keys.
+	status=1
+	rm -rf stdin work
+fi
 
 for audit in ${runs:+"$runs"/*/audit.tar.gz}; do
 	[ -e "$audit" ] || continue

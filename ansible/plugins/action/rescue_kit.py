@@ -77,7 +77,7 @@ cd "$1/work" || exit
 status=$?
 rm -rf ../stdin {files}
 [ ! -d {fetched} ] || cp -R {fetched}/. .
-exit "$status"
+echo "$status" >../status
 """
 
 
@@ -172,7 +172,7 @@ class ActionModule(ActionBase):
         for name, content in left.items():
             if AUDIT.fullmatch(name) and self.options["audits"] and room >= len(content):
                 room -= max(len(content), USUAL_AUDIT)
-                self.audits().mkdir(parents=True, exist_ok=True)
+                self.audits().mkdir(mode=0o700, parents=True, exist_ok=True)
                 audit = self.audits() / pathlib.PurePosixPath(name).name
                 if audit.exists() and audit.read_bytes() != content:
                     audit = audit.with_name(audit.name.replace(".", f".{short_digest(content)}.", 1))
