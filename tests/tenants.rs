@@ -254,7 +254,7 @@ fn a_tenants_secret_does_not_say_what_the_store_of_all_signs() {
     let own = coded("tenant-datastore-certificate/server.crt");
     assert!(text.contains(&own));
     node.write("secrets.yaml", text.replace(&own, &coded("root.crt")));
-    node.run(&["run", "--yes"])
+    node.run(&["run", "--yes", "--only", "apiserver-etcd-client"])
         .exits(5)
         .says("signed none of this node's certificates");
 }
@@ -913,8 +913,13 @@ fn a_certificate_that_the_ca_did_not_sign_chooses_no_names_in_a_secret() {
         "secrets.yaml",
         text.replace(&coded(&format!("{own}.key")), &coded("k")),
     );
-    node.run(&["run", "--check"]).prints("loses names");
-    node.run(&["run", "--yes"]).exits(0);
+    node.run(&["run", "--yes"])
+        .exits(5)
+        .says("would get new rights");
+    let only = ["run", "--only", "konnectivity-server"];
+    node.run(&[&only[..], &["--check"]].concat())
+        .prints("loses names");
+    node.run(&[&only[..], &["--yes"]].concat()).exits(0);
     let after = unpacked(&node.root);
     let words = ["x509", "-noout", "-text", "-in", &format!("{own}.crt")];
     let cert = other("openssl", &words, after.path()).exits(0).stdout;
@@ -934,4 +939,129 @@ fn a_ca_that_was_appended_to_a_given_one_gets_into_no_secret() {
     node.run(&["run", "--ca-from", &from, "--yes"]);
     let read = |files: &Path| fs::read_to_string(files.join(own)).unwrap();
     assert_eq!(read(unpacked(&node.root).path()), read(given.path()));
+}
+
+/// Replaces the text of a value in the Secrets.
+fn edit_value(node: &Node, value: &str, edit: impl Fn(&str) -> String) {
+    let (secret, key) = value.split_once('/').unwrap();
+    let file = if secret == "vc-tenant" {
+        "kubeconfig.yaml"
+    } else {
+        "secrets.yaml"
+    };
+    let old = fs::read_to_string(unpacked(&node.root).path().join(value)).unwrap();
+    let text = String::from_utf8(node.read(file)).unwrap();
+    let line = |text: &str| format!(" {key}: {}\n", STANDARD.encode(text));
+    let new = line(&edit(&old)).replace(": \n", ": \"\"\n");
+    assert_eq!(text.matches(&line(&old)).count(), 1, "{secret}");
+    node.write(file, text.replace(&line(&old), &new));
+}
+
+/// With `exportKubeConfig.serviceAccount`, users get the token of a limited account; with `insecure`, no CA.
+#[test]
+fn an_exported_kubeconfig_gets_no_certificate_and_no_ca_that_it_did_not_have() {
+    for (state, flags) in [
+        ("expired", &[][..]),
+        ("ca-expired", &["--ca", "renew", "--all"]),
+    ] {
+        let node = exported("vcluster", state);
+        edit_value(&node, "vc-tenant/config", |text| {
+            let lines = text.lines().map(|line| match line.split_once(": ") {
+                Some((key, _)) if key.ends_with("client-certificate-data") => String::new(),
+                Some((key, _)) if key.ends_with("client-key-data") => {
+                    "    token: limited\n".to_owned()
+                },
+                Some((key, _)) if key.ends_with("authority-data") && flags.is_empty() => {
+                    "    insecure-skip-tls-verify: true\n".to_owned()
+                },
+                _ => format!("{line}\n"),
+            });
+            lines.collect()
+        });
+        for value in ["vc-tenant/client-certificate", "vc-tenant/client-key"] {
+            edit_value(&node, value, |_| String::new());
+        }
+        node.run(&[&["run", "--yes"], flags].concat()).exits(0);
+        node.run(&["verify"]).exits(0);
+        let after = unpacked(&node.root);
+        let read = |name| fs::read_to_string(after.path().join(name)).unwrap_or_default();
+        let config = read("vc-tenant/config");
+        assert!(
+            config.contains("limited") && !config.contains("client-key"),
+            "{config}"
+        );
+        assert_eq!(read("vc-tenant/client-key"), "");
+        let ca = STANDARD.encode(read("tenant-certs/ca.crt"));
+        assert_eq!(config.contains(&ca), !flags.is_empty(), "{config}");
+    }
+}
+
+#[test]
+fn the_api_server_keeps_its_names_without_its_key_and_gets_none_from_a_components_kubeconfig() {
+    let node = exported("kamaji", "expired");
+    edit_value(
+        &node,
+        "tenant-scheduler-kubeconfig/scheduler.conf",
+        |text| text.replace("server: https://", "server: https://chosen."),
+    );
+    let own = "tenant-api-server-certificate/apiserver";
+    edit_value(&node, &format!("{own}.key"), |_| String::new());
+    node.run(&["run", "--yes", "--key-algorithm", "ecdsa-p256"])
+        .exits(0);
+    let words = ["x509", "-noout", "-text", "-in", &format!("{own}.crt")];
+    let cert = other("openssl", &words, unpacked(&node.root).path())
+        .exits(0)
+        .stdout;
+    assert!(
+        cert.contains("10.96.0.1") && !cert.contains("chosen"),
+        "{cert}"
+    );
+}
+
+#[test]
+fn a_rotation_waits_until_the_file_that_signs_has_one_certificate() {
+    let node = exported("vcluster", "expired");
+    node.run(&["run", "--yes", "--key-algorithm", "ecdsa-p256"])
+        .exits(0);
+    let second =
+        fs::read_to_string(unpacked(&node.root).path().join("tenant-certs/etcd-ca.crt")).unwrap();
+    let own = fs::read_to_string(
+        unpacked(&node.root)
+            .path()
+            .join("tenant-certs/server-ca.crt"),
+    )
+    .unwrap();
+    let line = |text: &str| format!(" server-ca.crt: {}", STANDARD.encode(text));
+    let text = String::from_utf8(node.read("certs.yaml")).unwrap();
+    node.write(
+        "certs.yaml",
+        text.replace(&line(&own), &line(&(own.clone() + &second))),
+    );
+    let new = node.root.with_file_name("new").display().to_string();
+    node.run(&["sa", "rotate", "begin", "--out", &new, "--yes"])
+        .exits(0);
+    let trust = ["sa", "rotate", "trust", "--from", &new, "--yes"];
+    node.run(&trust).exits(5).says("rescue-kit run --only ca");
+    node.run(&["run", "--only", "ca", "--yes"]).exits(0);
+    node.run(&trust).exits(0);
+}
+
+#[test]
+fn a_kubeconfig_with_an_unreadable_certificate_gets_the_renewed_ca_too() {
+    let node = exported("kamaji", "ca-expired");
+    edit_value(
+        &node,
+        "tenant-scheduler-kubeconfig/scheduler.conf",
+        |text| text.replace("certificate-data: LS0tLS1C", "certificate-data: eHh4eHh4"),
+    );
+    node.run(&[
+        "run",
+        "--ca",
+        "renew",
+        "--yes",
+        "--key-algorithm",
+        "ecdsa-p256",
+    ])
+    .exits(0);
+    node.run(&["verify"]).exits(0);
 }

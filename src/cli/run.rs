@@ -117,6 +117,8 @@ fn after_controller(
     if plan.is_empty() {
         return Ok(Ok(done_elsewhere(context, &inventory)));
     }
+    // The Secrets have changed since the first plan was shown.
+    consent(context, &inventory, &plan)?;
     let done = execute(context, target, &inventory, plan, keeping, &|_| None)?;
     Ok(done.map(|done| finish(context, &done)))
 }

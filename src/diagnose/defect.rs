@@ -201,10 +201,14 @@ pub fn of_credential(
                 && credential.key == Observed::Absent
                 && !wanted_by_another(credential, inventory) =>
         {
-            return Vec::new();
+            // A kubeconfig with a token still needs the CA.
+            return kubeconfig_defects(credential, inventory);
         },
         Observed::Absent => return vec![Defect::Missing],
-        Observed::Unknown(why) => return vec![Defect::Unreadable(why.clone())],
+        Observed::Unknown(why) => {
+            let trust = kubeconfig_defects(credential, inventory);
+            return [vec![Defect::Unreadable(why.clone())], trust].concat();
+        },
         Observed::Present(chain) => &chain[0],
     };
     let mut defects = key_defects(&credential.key, credential.pairs());
@@ -361,10 +365,7 @@ fn key_defects(key: &Observed<KeyFacts>, pairs: Option<bool>) -> Vec<Defect> {
 /// chain.
 fn kubeconfig_defects(credential: &CredentialState, inventory: &Inventory) -> Vec<Defect> {
     let Some(kubeconfig) = &credential.kubeconfig else {
-        return match &credential.chain {
-            Observed::Unknown(why) => vec![Defect::Unreadable(why.clone())],
-            _ => Vec::new(),
-        };
+        return Vec::new();
     };
     // Who renews it also says whom it trusts.
     if credential.external {

@@ -356,14 +356,26 @@ fn is_of_root(reader: &Reader, pid: u32) -> bool {
 }
 
 /// What the names of flags with secrets contain, such as `token` and `etcd-s3-secret-key` of k3s.
-const SECRET: [&str; 5] = ["token", "secret", "password", "passphrase", "access-key"];
+const SECRET: [&str; 9] = [
+    "token",
+    "secret",
+    "password",
+    "passphrase",
+    "access-key",
+    "url-header",
+    "urlheader",
+    "discovery-user",
+    "vpn-auth",
+];
 
 /// Whether a flag has a secret itself, not the path of a file. Facts are in audits, which others read.
 fn is_secret(flag: &str, value: &str) -> bool {
-    let is_named = |flag: String| SECRET.iter().any(|word| flag.contains(word));
+    let flag = flag.to_lowercase();
+    // A secret in Base64 can begin with a slash, too.
+    let is_path = value.starts_with('/') && flag.ends_with("file");
     let logs_in = value.contains("://") && (value.contains(['@', '?']) || flag == "discovery")
         || value.contains('=') && value.contains("password=");
-    logs_in || !value.starts_with('/') && is_named(flag.to_lowercase())
+    logs_in || !is_path && SECRET.iter().any(|word| flag.contains(word))
 }
 
 /// Flags that can be given several times. Of others, programs use the last one.
@@ -453,6 +465,8 @@ pub(super) fn from_kubeconfigs(
         if let Some(kubeconfig) = &credential.kubeconfig
             && let Some(server) = &kubeconfig.server
             && !has_other(credential.path())
+            // It would be read as a list, of any length.
+            && !server.contains(',')
         {
             facts.add("kubeconfig", server, format!("server in {}", credential.id));
         }
@@ -547,6 +561,9 @@ mod tests {
         for (flag, value) in [
             ("token", "K10ab::server:cd"),
             ("etcd-s3-secret-key", "x"),
+            ("discovery-password", "/x"),
+            ("discovery-user", "name:x"),
+            ("manifest-url-header", "X-Key:x"),
             ("datastore-endpoint", "mysql://root:x@tcp(db:3306)/k3s"),
             (
                 "discovery",

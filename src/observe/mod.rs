@@ -132,7 +132,18 @@ pub fn observe(
         &credentials,
         &mut authorities,
     )?;
-    facts::from_kubeconfigs(&credentials, |file| writers.has_other(file), &mut facts);
+    let of_admin = credentials
+        .iter()
+        .filter(|one| profile.admin.contains(&one.id));
+    let of_admin: Vec<_> = of_admin.filter_map(|one| one.path().parent()).collect();
+    // A management cluster can give the right to change a single Secret.
+    let has_other = |file: &Path| match profile.secrets {
+        Some(_) => file
+            .parent()
+            .is_none_or(|secret| !of_admin.contains(&secret)),
+        None => writers.has_other(file),
+    };
+    facts::from_kubeconfigs(&credentials, has_other, &mut facts);
     facts::node_name(&credentials, |one| writers.is_roots(one), &mut facts);
     for credential in credentials.iter_mut().filter(|one| one.signer.is_empty()) {
         find_signer(credential, &authorities, writers);
@@ -155,7 +166,8 @@ pub fn observe(
             signed(credential, &credential.signer, &authorities);
         if let Some(ca) = authorities.iter().find(|ca| ca.id == credential.signer) {
             let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
-            credential.may_be_planted = writers.may_be_planted(credential, ca, key_owner);
+            credential.may_be_planted =
+                writers.may_be_planted(credential, ca, key_owner, (profile, &facts));
             credential.is_changeable =
                 ETCD_CAS.iter().any(|id| ca.is(id)) && !writers.is_roots(credential);
             let chosen = writers.chosen(credential, ca, &reader, profile);
@@ -474,8 +486,23 @@ fn credentials(
             CredentialAt::Pair { cert, key } => {
                 let cert = path(source::first(cert, profile, facts));
                 let key = path(source::first(key, profile, facts));
-                state.chain = reader.certs(&cert)?;
-                state.key = reader.key(&key)?;
+                let is_empty = |path| {
+                    Ok::<_, StoreError>(
+                        reader
+                            .bytes(path)?
+                            .present()
+                            .is_some_and(|bytes| bytes.is_empty()),
+                    )
+                };
+                // vCluster leaves both empty if it exports a token.
+                if !(rule.optional
+                    && profile.secrets.is_some()
+                    && is_empty(&cert)?
+                    && is_empty(&key)?)
+                {
+                    state.chain = reader.certs(&cert)?;
+                    state.key = reader.key(&key)?;
+                }
                 state.placement = Placement::Pair { cert, key };
             },
             CredentialAt::Pem { pem, link } => {
@@ -555,8 +582,10 @@ fn read_kubeconfig(
         },
     };
     let dir = at.parent().unwrap_or_else(|| Path::new("/")).to_path_buf();
+    // vCluster can export a kubeconfig for users without a CA, and with a token.
+    let is_exported = state.optional && profile.secrets.is_some();
     // A webhook's kubeconfig names another server and its CA.
-    if !state.signer.is_empty() {
+    if !(state.signer.is_empty() || is_exported && kubeconfig.ca == Material::Absent) {
         let may_name = |file: &Path| {
             let mut cas = profile.authority.values();
             let is_of_ca = cas.any(|ca| path(source::first(&ca.at.cert, profile, facts)) == file);
@@ -604,7 +633,7 @@ fn read_kubeconfig(
             state.chain = Observed::Unknown(why.to_owned());
         },
         // Without a client certificate, a webhook's kubeconfig logs in by other means.
-        (Material::Absent, _) if state.optional && state.signer.is_empty() => {},
+        (Material::Absent, _) if state.optional && state.signer.is_empty() || is_exported => {},
         (cert, key) => {
             state.chain = embedded(cert, reader::parsed_certs, "names no client certificate");
             state.key = embedded(key, parsed_key, "names no client key");

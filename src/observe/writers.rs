@@ -126,14 +126,20 @@ impl Writers<'_> {
         leaf: &CredentialState,
         ca: &AuthorityState,
         key_owner: Option<u32>,
+        (profile, facts): (&Profile, &Facts),
     ) -> bool {
         let is_of_other = if self.disk.has_secrets() {
+            // With the layout's subject, it is this Secret's own certificate, whose key was lost.
+            let fits = |cert: &Cert| source::is_subject(&cert.subject, &leaf.id, profile, facts);
+            let is_own = is_signed(leaf, ca) && leaf.cert().is_some_and(fits);
             // A management cluster can give the right to change a single Secret.
-            cert_file(leaf).parent() != ca.key_path.parent()
+            !is_own && cert_file(leaf).parent() != ca.key_path.parent()
         } else {
             self.file_of_account(leaf, ca, key_owner).is_some()
         };
-        leaf.cert().is_some() && !is_proved(leaf, ca) && is_of_other
+        // With other usages, the subject of a mere server would become a login.
+        let is_misplaced = self.disk.has_secrets() && leaf.flaw.is_some();
+        leaf.cert().is_some() && (!is_proved(leaf, ca) || is_misplaced) && is_of_other
     }
 
     /// Whether such an account may have put there what the CA signed for somebody else.
@@ -247,6 +253,10 @@ fn opens_only_etcd(subject: &Name, ca: &AuthorityState, all: &[AuthorityState]) 
 
 /// Whether the CA signed a certificate, and its key is there.
 fn is_proved(leaf: &CredentialState, ca: &AuthorityState) -> bool {
+    is_signed(leaf, ca) && leaf.pairs() == Some(true)
+}
+
+fn is_signed(leaf: &CredentialState, ca: &AuthorityState) -> bool {
     let is_of_ca = |anchor| ca.key.present().is_none_or(|key| key.public == anchor);
-    leaf.anchor.is_some_and(is_of_ca) && leaf.pairs() == Some(true)
+    leaf.anchor.is_some_and(is_of_ca)
 }

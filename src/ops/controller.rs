@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::host::fs::StoreError;
-use crate::node::inventory::Inventory;
+use crate::node::inventory::{CredentialState, Inventory};
 use crate::node::profile::secrets::PAUSED;
 use crate::ops::failure::RescueError;
 use crate::ops::rescue;
@@ -50,7 +50,7 @@ pub fn renew(target: &Target, names: &[String]) -> Result<Vec<String>, StoreErro
     }
 }
 
-/// Plans what the controller has left. Whoever can change a Secret can give its answer, so only a sound certificate that is not the
+/// Plans what the controller has left. Whoever can change a Secret can give its answer, so only a sound certificate that ends later than the
 /// one from `before` counts as renewed.
 pub fn rest(
     target: &Target,
@@ -72,10 +72,9 @@ pub fn rest(
             .any(|commit| commit.credential == id)
     };
     let renewed = now.credentials.iter().filter(|leaf| {
-        !is_due(&leaf.id)
-            && before
-                .credential(&leaf.id)
-                .is_some_and(|old| old.cert() != leaf.cert())
+        let end = |leaf: &CredentialState| leaf.cert().map(|cert| cert.not_after);
+        let old = before.credential(&leaf.id);
+        !is_due(&leaf.id) && old.is_some_and(|old| end(old) < end(leaf))
     });
     rest.skip.extend(renewed.map(|leaf| leaf.id.clone()));
     rest.all = true;

@@ -312,11 +312,7 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
     // The certificates are planned as if the CAs were already renewed or rotated.
     let mut after = authority::projected(seen, &draft.phases.stage);
     if let Some(rotation) = &policy.rotation {
-        if profile.secrets.as_ref().is_some_and(|kind| !kind.rotates) {
-            let text = "these Secrets cannot hold two CAs: the controller manager exits if the CA that signs has two certificates";
-            let remedy = "renew the CAs with their own keys: rescue-kit run --ca renew";
-            draft.refuse(Code::Signer, "ca", text.to_owned(), remedy);
-        }
+        draft.refuse_unfit_secrets(seen, profile);
         draft.rotate(rotation, &mut after, profile);
         if !draft.refusals.is_empty() {
             return Err(Refusals(draft.refusals));
@@ -745,6 +741,23 @@ impl Draft {
         let replacements = authority.crowded.iter().map(replacement).collect();
         self.replace(&authority.id, replacements, inventory);
         self.changed.push(authority.id.clone());
+    }
+
+    /// Refuses a rotation of Secrets that cannot hold two CAs, or that have two where one signs.
+    fn refuse_unfit_secrets(&mut self, inventory: &Inventory, profile: &Profile) {
+        let Some(secrets) = &profile.secrets else {
+            return;
+        };
+        let mut cas = inventory.authorities.iter().filter(|ca| !ca.external);
+        if !secrets.rotates {
+            let text = "these Secrets cannot hold two CAs: the controller manager exits if the CA that signs has two certificates";
+            let remedy = "renew the CAs with their own keys: rescue-kit run --ca renew";
+            self.refuse(Code::Signer, "ca", text.to_owned(), remedy);
+        } else if let Some((ca, file)) = cas.find_map(|ca| Some((ca, ca.crowded.first()?))) {
+            let text = format!("{} has a second certificate", file.display());
+            let remedy = format!("take it out first: rescue-kit run --only {}", ca.id);
+            self.refuse(Code::Signer, &ca.id, text, remedy);
+        }
     }
 
     /// Plans one phase of a rotation, and changes the inventory to the state after it.

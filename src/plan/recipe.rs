@@ -47,6 +47,7 @@ pub fn recipe(
         return supplied(credential, given);
     }
     let over = policy.templates.get(&credential.id);
+    refuse_new_rights(credential, inventory, policy)?;
     let (origin, mut add) = origin(credential, inventory, profile, rule, policy)?;
     add.extend(names_to_add(credential, policy, over, &origin));
     refuse_chosen_names(credential, inventory, profile, policy, &origin)?;
@@ -330,6 +331,32 @@ fn vouched(
     } else {
         Vouched::Names
     }
+}
+
+/// Refuses to fill a Secret that a control plane need not have, unless it shows that it had the credential or the operator names it.
+/// Whoever added that Secret, or can read it, would get the rights that the layout gives to it.
+fn refuse_new_rights(
+    credential: &CredentialState,
+    inventory: &Inventory,
+    policy: &Policy,
+) -> Result<(), Finding> {
+    let id = &credential.id;
+    let is_renewal = credential.anchor.is_some()
+        && credential.pairs() == Some(true)
+        && !credential.may_be_planted;
+    if inventory.scope != Scope::Secrets
+        || !credential.optional
+        || is_renewal
+        || policy.only.contains(id)
+    {
+        return Ok(());
+    }
+    let why = "lacks a certificate of its CA with its key, so whoever can read its Secret would get new rights";
+    let hint = format!("if that Secret belongs to the control plane: rescue-kit run --only {id}");
+    Err(Finding {
+        code: Code::ForeignOwner,
+        ..skippable(refusal(credential, why, &hint))
+    })
 }
 
 fn refuse_choice_of_others(

@@ -180,7 +180,8 @@ fn of_credential(credential: &CredentialState, inventory: &Inventory) -> Vec<Che
     if may_be_absent && !delegated {
         return Vec::new();
     }
-    let kinds: &[CheckKind] = if delegated {
+    let has_token = credential.chain == Observed::Absent && credential.kubeconfig.is_some();
+    let kinds: &[CheckKind] = if delegated || has_token {
         &[CheckKind::Trust]
     } else if credential.kubeconfig.is_some() {
         &[

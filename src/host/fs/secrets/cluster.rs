@@ -97,6 +97,43 @@ impl Cluster {
     }
 }
 
+/// Escapes what JSON allows in a string but YAML reads as the end of a line or refuses. Whoever can annotate a Secret can put it there.
 fn text(object: &Value) -> Zeroizing<Vec<u8>> {
-    Zeroizing::new(object.to_string().into_bytes())
+    let plain = Zeroizing::new(object.to_string());
+    let is_odd = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}');
+    // A vector that grows leaves copies of the keys behind.
+    let room = plain.len() + 6 * plain.matches(is_odd).count();
+    let mut text = Zeroizing::new(Vec::with_capacity(room));
+    for c in plain.chars() {
+        if is_odd(c) {
+            text.extend(format!("\\u{:04x}", u32::from(c)).bytes());
+        } else {
+            text.extend(c.encode_utf8(&mut [0; 4]).bytes());
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::secret_manifest::Manifest;
+
+    #[test]
+    fn no_annotation_makes_a_secret_unreadable() {
+        for note in [
+            "a\u{2028}b",
+            "\u{2029}",
+            "\u{7f}",
+            "\u{85}",
+            "\u{feff}",
+            "x\nresourceVersion: 1\n",
+        ] {
+            let metadata = serde_json::json!({ "name": "a", "annotations": { "note": note } });
+            let object = serde_json::json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {} });
+            let text = text(&object);
+            assert_eq!(serde_json::from_slice::<Value>(&text).unwrap(), object);
+            assert!(Manifest::parse(&text).is_ok(), "{note:?}");
+        }
+    }
 }

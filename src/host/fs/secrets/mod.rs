@@ -385,7 +385,7 @@ impl Disk {
             swap::compare(&now, &change.at, &change.expect)?;
             let at = self
                 .find(&change.at)?
-                .ok_or_else(|| refused("is in no manifest"))?;
+                .ok_or_else(|| refused("is in a Secret that is missing, or has lost its label"))?;
             new.push(match &change.new {
                 None => (at.key, None),
                 Some(Blob::File(bytes)) => (at.key, Some(bytes.as_slice())),
