@@ -238,6 +238,14 @@ fn a_copied_directory_leads_no_staged_key_away_and_brings_no_hidden_one() {
         .exits(0)
         .stdout;
     assert_eq!(shown, "hiding/tls:\n\nstick:\n");
+
+    let prepare = "mkdir -p other/tls/.rescue-kit.new; cd other/tls/.rescue-kit.new
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=his -keyout client-ca.key -out his
+        cat his his >client-ca.crt; printf 'client-ca.crt\nclient-ca.key' >.list";
+    other("sh", &["-ec", prepare], beside).exits(0);
+    let words = ["ca", "stage", "--out", &text(&beside.join("other"))];
+    node.run(&words).exits(5).says("was hidden");
+    node.run(&words).exits(0).prints("needs --force");
 }
 
 #[test]

@@ -217,6 +217,7 @@ fn begin_pairs(context: &Context, name: Option<&str>, out: &Path) -> Result<Exit
 fn report_new(context: &Context, made: &[Made]) -> Exit {
     let exit = report(context, made);
     // The names count, too, and so do added files: a node trusts whatever `ca.crt` or `etcd-ca.crt` has.
+    // The message about a file that cannot be read must change the digest, too.
     let (mut patterns, mut sums) = (BTreeSet::new(), BTreeMap::new());
     for Made { path, sha256, .. } in made {
         let ending = path.extension().unwrap_or_default().display().to_string();
@@ -231,7 +232,7 @@ fn report_new(context: &Context, made: &[Made]) -> Exit {
         let digest = Digest::of(lines.collect::<String>().as_bytes());
         let patterns: Vec<String> = patterns.into_iter().collect();
         stdout(&format!(
-            "\nTo compare the copies:\nsha256sum -- {} | sha256sum\n{digest}\n",
+            "\nTo compare the copies:\nsha256sum -- {} 2>&1 | sha256sum\n{digest}\n",
             patterns.join(" ")
         ));
     }

@@ -78,9 +78,11 @@ impl<'a> Context<'a> {
     }
 
     /// Shows each step of a run, for the operator of a guided rescue.
-    pub(super) fn guided(self) -> Self {
+    pub(super) fn guided(self, dialogue: &Context) -> Self {
         Self {
             is_guided: true,
+            // The dialogue catches signals already, also while the command asks for a passphrase.
+            signal: Arc::clone(&dialogue.signal),
             ..self
         }
     }

@@ -207,6 +207,7 @@ impl EndsProgram for CaError {
                 "issue it there, then on every node: rescue-kit ca rotate trust --from DIR"
             },
             Self::NoKey(_) => "run it on a server",
+            Self::Hidden(_) => "remove that directory, and name a new one",
             Self::NoSoftware(_) => "rescue-kit ca renew, or with other keys: rescue-kit ca rotate",
             Self::Store(error) => return error.ending(),
             Self::Cert { source, .. } if let Some(hint) = source.hint() => hint,

@@ -52,6 +52,8 @@ pub enum Medium {
     /// It shows the same owner for all files.
     Share,
     Stick,
+    /// A disk that is mounted with `nosymfollow`, as the manual says for a stick. A virtual machine can get one as a plain disk.
+    WithoutLinks,
     /// A disk of this machine that stores no owners and modes, such as FAT.
     Unowned,
     /// Another disk than that of `/`, while `/dev`, `/proc` or `/sys` is not mounted, as in a bare chroot.
@@ -74,14 +76,11 @@ impl Medium {
         } else if entry_of(&mount.device).is_none() {
             // Also a stick that has disconnected itself, and whose files are still in the cache.
             unknown()
-        } else if mount.follows_no_links {
-            // The manual says to mount a stick so. A virtual machine can get one as a plain disk.
-            Some(Self::Stick)
         } else if !is_removable(&mount.device) {
             let unowned = ["exfat", "fuseblk", "msdos", "ntfs", "ntfs3", "vfat"];
-            unowned
-                .contains(&mount.kind.as_str())
-                .then_some(Self::Unowned)
+            let is_unowned = unowned.contains(&mount.kind.as_str());
+            let without_links = mount.follows_no_links.then_some(Self::WithoutLinks);
+            is_unowned.then_some(Self::Unowned).or(without_links)
         } else if is_stick(&mount.device) {
             Some(Self::Stick)
         } else {

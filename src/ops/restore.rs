@@ -324,7 +324,15 @@ fn name(node: &Node) -> Option<&str> {
 /// replaced since, or keep what the operator wants to undo.
 fn misnamed(path: &str, made: Utc) -> Option<&'static str> {
     let name = Path::new(path).file_name()?.to_str()?;
-    let begun = name.strip_prefix("backup-").and_then(run_dir::begun);
+    // The backup in the directory of a run has its time in that directory's name.
+    let run = Path::new(path).parent().and_then(Path::file_name);
+    let run = run
+        .and_then(|run| run.to_str())
+        .filter(|_| name == run_dir::BACKUP);
+    let begun = name
+        .strip_prefix("backup-")
+        .or(run)
+        .and_then(run_dir::begun);
     // The operator could read a time in it, too, and on a stick in any name.
     if begun.is_none()
         && (!name.is_ascii()

@@ -51,13 +51,18 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
     if out.is_dir() {
         refuse_files_of_others(&host, &absolute(out))?;
     }
+    let shown = |ca: &AuthorityState| {
+        let below = ca.cert_path.strip_prefix(&own);
+        below.is_ok_and(|below| out.join(below).exists())
+    };
+    let shown: Vec<bool> = inventory.authorities.iter().map(shown).collect();
     let is_of_ca = |name: &str| {
         let mut cas = inventory.authorities.iter();
         cas.any(|ca| ca.cert_path.ends_with(name) || ca.key_path.ends_with(name))
     };
     let mut files = Vec::new();
     let mut is_forced = false;
-    for authority in &inventory.authorities {
+    for (authority, was_shown) in inventory.authorities.iter().zip(shown) {
         let half = |error| {
             if files.is_empty() {
                 error
@@ -79,10 +84,19 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
             renew(target, authority, inventory.at, (&cert, &key)).map_err(half)?;
         }
         let (new, is_successor) = check(authority, inventory.at, (&cert, &key))?;
+        // An interrupted call leaves only renewals. Another CA came hidden in a copy.
+        if !was_shown && authority.cert().is_none_or(|old| old.spki != new.spki) {
+            return Err(CaError::Hidden(cert));
+        }
         is_forced |= !is_successor;
+        let note = if is_successor {
+            ""
+        } else {
+            "; the present CA does not vouch for it, so it needs --force"
+        };
         files.push(Made {
             path: cert,
-            what: format!("{} until {}", new.subject, new.not_after.date()),
+            what: format!("{} until {}{note}", new.subject, new.not_after.date()),
             sha256: None,
         });
     }

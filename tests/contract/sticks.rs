@@ -1074,7 +1074,16 @@ fn trust_takes_no_key_whose_algorithm_was_changed() {
 fn a_disk_that_is_mounted_as_the_manual_says_counts_as_a_stick() {
     let script = r"chown 0 image; rk backup create --to stick
         mount -o remount,nosymfollow stick
-        refused 'encrypt it' backup create --to stick";
+        refused 'mounted with nosymfollow' backup create --to stick
+        mount --bind stick /var/lib; rk --state-dir /var/lib/rescue-kit backup create";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_node_on_a_removable_disk_gets_the_backup_of_its_run_back() {
+    let script = r"cp -a root stick/; mkdir disk; mount --bind stick disk; RESCUE_KIT_ROOT=$PWD/disk/root
+        rk run --all --yes; rk backup restore disk/root/var/lib/rescue-kit/runs/*/backup.tar.gz --yes
+        diff -r root/etc disk/root/etc";
     with_stick("ext4", script);
 }
 
@@ -1119,14 +1128,30 @@ fn a_stick_below_the_state_directory_brings_no_earlier_copy() {
 #[test]
 fn no_name_falsifies_the_digest_of_the_copies() {
     let script = r#"rk ca rotate begin --out ca --yes; rk sa rotate begin --out sa --yes
-        for made in 'touch' 'mkdir'; do
-            name=a; [ $made = mkdir ] || name=$(printf 'a\nb')
-            $made "ca/$name.crt" "sa/$name.pub"
+        for made in touch mkdir 'ln -s /etc/hosts'; do
+            name=a; [ "$made" != touch ] || name=$(printf 'a\nb')
+            $made "ca/$name.crt"; $made "sa/$name.pub"
             refused 'can falsify the digest' ca rotate trust --from ca --yes
             refused 'can falsify the digest' run --ca-from ca --yes
             refused 'can falsify the digest' sa rotate trust --from sa --yes
             rm -r "ca/$name.crt" "sa/$name.pub"
         done
         rk ca rotate trust --from ca --yes"#;
+    with_stick("ext4", script);
+}
+
+/// The directory of a user in `/run/user` is missing while he is logged out. Here he logs in when the program looks at the link again.
+#[test]
+fn a_link_that_leads_nowhere_is_not_taken_for_a_file_of_root() {
+    let script = r#"mkdir copy run; ln -s "$PWD/run/1000/layout.toml" copy/layout.toml; rk profile show kubeadm >layout.toml
+        user='|grep -q "stopped by" && install -d -o 1000 run/1000 && install -m 644 -o 1000 layout.toml run/1000 &&
+            kill -CONT "$(cat pid)"; cat >/dev/null'
+        looks() { strace "$@" -e trace=readlinkat sh -c 'echo $$ >pid; exec "$0" plan --profile copy/layout.toml' "$binary"; }
+        looks -o trace || :
+        for look in $(seq "$(grep -c readlinkat trace)"); do
+            looks -o "$user" -e inject=readlinkat:signal=STOP:when=$look && exit 1
+            rm -r run/1000
+        done
+        [ "$look" -gt 0 ]"#;
     with_stick("ext4", script);
 }

@@ -4,6 +4,7 @@ pub mod rotation;
 
 use std::collections::BTreeMap;
 use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -61,8 +62,9 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
     // Another relative path is below the root, which may well be a removable disk.
     if live || state_dir.is_absolute() {
         let at = Path::new("/").join(state_dir);
-        // A bare chroot can have a disk of its own for `/var`.
-        if medium(&at)?.is_some_and(|on| on != Medium::Unknown || !at.starts_with("/var/lib")) {
+        // `/var` can have a disk of its own: in a bare chroot, or with stricter options.
+        let may_be_own = |on| matches!(on, Medium::Unknown | Medium::WithoutLinks);
+        if medium(&at)?.is_some_and(|on| !may_be_own(on) || !at.starts_with("/var/lib")) {
             refuse_foreign_place(&at)?;
         }
     }
@@ -278,20 +280,22 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
 }
 
 /// Refuses a directory for which `sha256sum -- *.ENDING` can print the lines of other files: busybox does not escape a newline in a name,
-/// and uutils stops at a directory.
+/// uutils stops at a directory, and a link can lead to other content each time.
 fn refuse_uncomparable(dir: &Path, ending: &str) -> Result<(), Failure> {
+    // Refuses a link on a stick.
+    medium(dir)?;
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let mut paths = entries.map(|entry| entry.path());
     let misleads = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         path.extension().is_some_and(|found| found == ending)
-            && (name.contains('\n') || !path.is_file())
+            && (name.contains('\n') || path.is_symlink() || !path.is_file())
     };
     let Some(path) = paths.find(misleads) else {
         return Ok(());
     };
     let text = format!(
-        "`{}` in {} is no regular file with a name of one line, so it can falsify the digest of the copies",
+        "`{}` in {} is a link or a directory, or has a name of several lines, so it can falsify the digest of the copies",
         word(&path.file_name().unwrap_or_default().to_string_lossy()),
         dir.display()
     );
@@ -465,6 +469,9 @@ pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
         Some(other) => return Err(other.into()),
         None => {},
     }
+    if at.ancestors().any(Path::is_symlink) {
+        refuse_vanishing(path)?;
+    }
     // A link in a directory can lead back to the disk from which it was copied.
     for one in std::iter::once(path).chain(inside.iter().map(PathBuf::as_path)) {
         if let Some(text) = foreign(one)? {
@@ -472,6 +479,26 @@ pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Refuses a link that leads nowhere, or to another user's file after all. His directory in `/run/user` exists only while he is logged in,
+/// and its place seems to be root's meanwhile.
+fn refuse_vanishing(path: &Path) -> Result<(), Failure> {
+    let meta = if path.is_file() {
+        open_confined(path)?.metadata()
+    } else {
+        path.metadata()
+    };
+    let uid = meta
+        .map_err(|error| Failure::unreadable(path, &error))?
+        .uid();
+    if [0, rustix::process::geteuid().as_raw()].contains(&uid) {
+        return Ok(());
+    }
+    Err(unusable(
+        path,
+        "is reached by a link, and belongs to another user",
+    ))
 }
 
 /// Refuses a file whose owner and mode do not tell who can change it.
@@ -497,6 +524,9 @@ pub fn foreign(path: &Path) -> Result<Option<String>, StoreError> {
         Medium::Unowned => format!(
             "{at} is on a file system such as FAT, which keeps no owner and mode for each file"
         ),
+        Medium::WithoutLinks => {
+            format!("{at} counts as on a removable disk, because it is mounted with nosymfollow")
+        },
         Medium::Unknown => {
             format!("{at} counts as on a removable disk until /dev, /proc and /sys are mounted")
         },

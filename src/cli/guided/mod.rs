@@ -214,7 +214,8 @@ impl<'a> Visit<'a> {
 
     /// Applies the plan under the lock. If a planned file has changed meanwhile, the node is inspected again.
     fn carry_out(&self, ready: &Ready, inventory: &Inventory, plan: Plan) -> Result<Step, Failure> {
-        let context = Context::new(&ready.arguments.global, &ready.words, true).guided();
+        let context =
+            Context::new(&ready.arguments.global, &ready.words, true).guided(self.context);
         let _lock = self.target.lock()?;
         rescue::refuse_unfinished(&self.target)?;
         match execution::execute(

@@ -119,7 +119,9 @@ impl Visit<'_> {
         );
         stderr(&format!("\n{}", screens::paragraph(&text)));
         let sticks = removable::sticks();
-        let mut items = vec!["no second copy".to_owned()];
+        // The run would take it from the environment anyway.
+        let preset = context::variable("BACKUP_TO");
+        let mut items = vec![printable(preset.as_deref().unwrap_or("no second copy"))];
         for stick in &sticks {
             let about = format!(
                 "{} ({}, {} free)",
@@ -136,7 +138,7 @@ impl Visit<'_> {
             Reply::Quit => return Ok(Step::Quit),
         };
         answers.backup_to = match chosen {
-            0 => None,
+            0 => preset,
             chosen => match sticks.get(chosen - 1) {
                 Some(stick) => Some(stick.at.display().to_string()),
                 None => match self

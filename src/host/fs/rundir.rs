@@ -316,12 +316,13 @@ impl RunDir {
                 != Err(Errno::WOULDBLOCK)
         };
         let names = self.list("")?.into_iter();
-        let left = names
+        let mut left = names
             .filter(|name| name.starts_with(&start) && name.strip_suffix(".new").is_some())
+            // Each takes a look and a sync, and a prepared stick can have millions.
+            .take(100)
             // What is not a file was not left by a write, but by another user of the directory.
             .filter(|name| self.open(name).is_ok_and(|file| file.is_some_and(is_free)));
-        // Each takes a sync, and a prepared stick can have millions.
-        left.take(100).try_for_each(|name| self.remove_file(&name))
+        left.try_for_each(|name| self.remove_file(&name))
     }
 
     /// Lists a directory (`""` is this one), sorted, without names that are not UTF-8. An absent directory is empty.

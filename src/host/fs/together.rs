@@ -12,6 +12,7 @@ use super::rundir::{Missing, OWNER, RunDir};
 use super::{Destination, Disk, Rights, StoreError, failed, retry};
 use crate::host::parallel;
 use crate::host::removable::Medium;
+use crate::pki::pem;
 
 /// Holds the files until all of them are written.
 const STAGE: &str = ".rescue-kit.new";
@@ -48,6 +49,15 @@ pub fn write_together(
     let write = || {
         if readers != Readers::Owner {
             Disk::open(Path::new("/"))?.refuse_others_in(&to.dir.path())?;
+        }
+        // A user may have mounted another disk there since the path was checked.
+        let has_key = || files.iter().any(|(_, bytes)| pem::key_lines(bytes) > 0);
+        if to.dir.medium().is_some() && has_key() {
+            let why = "is on a removable disk or a share, which gets no private key".to_owned();
+            return Err(StoreError::Refused {
+                path: to.dir.path(),
+                why,
+            });
         }
         to.dir
             .complete(|left| files.iter().any(|(name, _)| *name == left))?;

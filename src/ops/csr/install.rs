@@ -22,6 +22,9 @@ use crate::plan::Given;
 use crate::plan::csr_folder::answer::{self, Objection};
 use crate::plan::csr_folder::{Asks, Entry, MANIFEST, Manifest};
 
+/// After so many refused answers, the others are not read.
+const MOST_REFUSALS: usize = 30;
+
 /// The largest number of certificates in one file.
 const LONGEST: usize = 16;
 
@@ -70,6 +73,10 @@ pub fn answers(
     let history = History::read(target)?;
     let (mut certs, mut refusals) = (BTreeMap::new(), Vec::new());
     for id in &ids {
+        // A prepared stick can have any number of files.
+        if refusals.len() >= MOST_REFUSALS {
+            break;
+        }
         match given(files, id, (&pending, &history), &inventory) {
             Ok(Ok(given)) if is_replaced(id, &given, &history.certificates, &inventory) => {
                 let why = format!(
