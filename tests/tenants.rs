@@ -1041,8 +1041,8 @@ fn a_rotation_waits_until_the_file_that_signs_has_one_certificate() {
     node.run(&["sa", "rotate", "begin", "--out", &new, "--yes"])
         .exits(0);
     let trust = ["sa", "rotate", "trust", "--from", &new, "--yes"];
-    node.run(&trust).exits(5).says("rescue-kit run --only ca");
-    node.run(&["run", "--only", "ca", "--yes"]).exits(0);
+    node.run(&trust).exits(5).says("first: rescue-kit run");
+    node.run(&["run", "--yes"]).exits(0);
     node.run(&trust).exits(0);
 }
 
@@ -1063,5 +1063,21 @@ fn a_kubeconfig_with_an_unreadable_certificate_gets_the_renewed_ca_too() {
         "ecdsa-p256",
     ])
     .exits(0);
+    node.run(&["verify"]).exits(0);
+}
+
+#[test]
+fn an_emptied_credential_of_a_component_is_reported_and_filled_only_by_its_name() {
+    let node = exported("kamaji", "expired");
+    let run = ["run", "--yes", "--key-algorithm", "ecdsa-p256"];
+    node.run(&run).exits(0);
+    for ending in ["crt", "key"] {
+        let value = format!("tenant-konnectivity-certificate/tls.{ending}");
+        edit_value(&node, &value, |_| String::new());
+    }
+    node.run(&["verify"]).exits(3);
+    node.run(&run).exits(5).says("system:masters");
+    node.run(&[&run[..], &["--only", "konnectivity-server"]].concat())
+        .exits(0);
     node.run(&["verify"]).exits(0);
 }

@@ -486,20 +486,11 @@ fn credentials(
             CredentialAt::Pair { cert, key } => {
                 let cert = path(source::first(cert, profile, facts));
                 let key = path(source::first(key, profile, facts));
-                let is_empty = |path| {
-                    Ok::<_, StoreError>(
-                        reader
-                            .bytes(path)?
-                            .present()
-                            .is_some_and(|bytes| bytes.is_empty()),
-                    )
+                let is_empty = |path| -> Result<bool, StoreError> {
+                    let bytes = reader.bytes(path)?;
+                    Ok(bytes.present().is_some_and(|bytes| bytes.is_empty()))
                 };
-                // vCluster leaves both empty if it exports a token.
-                if !(rule.optional
-                    && profile.secrets.is_some()
-                    && is_empty(&cert)?
-                    && is_empty(&key)?)
-                {
+                if !(rule.exported && is_empty(&cert)? && is_empty(&key)?) {
                     state.chain = reader.certs(&cert)?;
                     state.key = reader.key(&key)?;
                 }
@@ -582,8 +573,8 @@ fn read_kubeconfig(
         },
     };
     let dir = at.parent().unwrap_or_else(|| Path::new("/")).to_path_buf();
-    // vCluster can export a kubeconfig for users without a CA, and with a token.
-    let is_exported = state.optional && profile.secrets.is_some();
+    let rule = profile.credential.get(&state.id);
+    let is_exported = rule.is_some_and(|rule| rule.exported);
     // A webhook's kubeconfig names another server and its CA.
     if !(state.signer.is_empty() || is_exported && kubeconfig.ca == Material::Absent) {
         let may_name = |file: &Path| {

@@ -128,18 +128,19 @@ impl Writers<'_> {
         key_owner: Option<u32>,
         (profile, facts): (&Profile, &Facts),
     ) -> bool {
-        let is_of_other = if self.disk.has_secrets() {
-            // With the layout's subject, it is this Secret's own certificate, whose key was lost.
-            let fits = |cert: &Cert| source::is_subject(&cert.subject, &leaf.id, profile, facts);
-            let is_own = is_signed(leaf, ca) && leaf.cert().is_some_and(fits);
-            // A management cluster can give the right to change a single Secret.
-            !is_own && cert_file(leaf).parent() != ca.key_path.parent()
-        } else {
-            self.file_of_account(leaf, ca, key_owner).is_some()
+        let Some(cert) = leaf.cert() else {
+            return false;
         };
-        // With other usages, the subject of a mere server would become a login.
-        let is_misplaced = self.disk.has_secrets() && leaf.flaw.is_some();
-        leaf.cert().is_some() && (!is_proved(leaf, ca) || is_misplaced) && is_of_other
+        // A management cluster can give the right to change a single Secret.
+        if self.disk.has_secrets() {
+            // With the layout's subject, it is this Secret's own certificate, whose key was lost.
+            let fits = source::is_subject(&cert.subject, &leaf.id, profile, facts);
+            let is_own = is_proved(leaf, ca) || is_signed(leaf, ca) && fits;
+            // With other usages, the subject of a mere server would become a login.
+            (!is_own || leaf.flaw.is_some()) && cert_file(leaf).parent() != ca.key_path.parent()
+        } else {
+            !is_proved(leaf, ca) && self.file_of_account(leaf, ca, key_owner).is_some()
+        }
     }
 
     /// Whether such an account may have put there what the CA signed for somebody else.

@@ -324,11 +324,12 @@ fn name(node: &Node) -> Option<&str> {
 /// replaced since, or keep what the operator wants to undo.
 fn misnamed(path: &str, made: Utc) -> Option<&'static str> {
     let name = Path::new(path).file_name()?.to_str()?;
-    // The backup in the directory of a run has its time in that directory's name.
+    let is_foreign = !matches!(medium(Path::new(path)), Ok(None));
+    // The backup of a run on a removable disk has its time in the name of its directory.
     let run = Path::new(path).parent().and_then(Path::file_name);
     let run = run
         .and_then(|run| run.to_str())
-        .filter(|_| name == run_dir::BACKUP);
+        .filter(|_| is_foreign && name == run_dir::BACKUP);
     let begun = name
         .strip_prefix("backup-")
         .or(run)
@@ -337,7 +338,7 @@ fn misnamed(path: &str, made: Utc) -> Option<&'static str> {
     if begun.is_none()
         && (!name.is_ascii()
             || name.starts_with("backup-")
-            || !matches!(medium(Path::new(path)), Ok(None))
+            || is_foreign
             || name.bytes().filter(u8::is_ascii_digit).count() >= 14
             || name.contains("Z-"))
     {

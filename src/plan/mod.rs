@@ -755,7 +755,7 @@ impl Draft {
             self.refuse(Code::Signer, "ca", text.to_owned(), remedy);
         } else if let Some((ca, file)) = cas.find_map(|ca| Some((ca, ca.crowded.first()?))) {
             let text = format!("{} has a second certificate", file.display());
-            let remedy = format!("take it out first: rescue-kit run --only {}", ca.id);
+            let remedy = "take it out first: rescue-kit run";
             self.refuse(Code::Signer, &ca.id, text, remedy);
         }
     }

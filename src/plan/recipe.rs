@@ -47,7 +47,7 @@ pub fn recipe(
         return supplied(credential, given);
     }
     let over = policy.templates.get(&credential.id);
-    refuse_new_rights(credential, inventory, policy)?;
+    refuse_new_rights(credential, rule, inventory, policy)?;
     let (origin, mut add) = origin(credential, inventory, profile, rule, policy)?;
     add.extend(names_to_add(credential, policy, over, &origin));
     refuse_chosen_names(credential, inventory, profile, policy, &origin)?;
@@ -337,6 +337,7 @@ fn vouched(
 /// Whoever added that Secret, or can read it, would get the rights that the layout gives to it.
 fn refuse_new_rights(
     credential: &CredentialState,
+    rule: &Credential,
     inventory: &Inventory,
     policy: &Policy,
 ) -> Result<(), Finding> {
@@ -351,11 +352,24 @@ fn refuse_new_rights(
     {
         return Ok(());
     }
-    let why = "lacks a certificate of its CA with its key, so whoever can read its Secret would get new rights";
-    let hint = format!("if that Secret belongs to the control plane: rescue-kit run --only {id}");
+    let groups = rule.create.o.iter().map(|group| format!(" of {group}"));
+    let why = format!(
+        "lacks a certificate of its CA with its key, so whoever can read its Secret would get new rights{}",
+        groups.collect::<String>()
+    );
+    let remedy = if rule.exported {
+        let delete = "delete that Secret, which the control plane writes again when it starts";
+        Remedy::from(delete).or(Remedy::Skip(id.clone()))
+    } else {
+        let alone = format!(
+            "afterwards, if all its readers may have them, repeat the command with --only {id}"
+        );
+        Remedy::Skip(id.clone()).or(alone)
+    };
     Err(Finding {
         code: Code::ForeignOwner,
-        ..skippable(refusal(credential, why, &hint))
+        remedy,
+        ..refusal(credential, &why, "")
     })
 }
 

@@ -379,6 +379,11 @@ const NOT_REGULAR: &str = "is not a regular file";
 
 /// Reads a file that the operator named, of at most `limit` bytes. Refuses FIFOs, which could block.
 pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
+    Ok(with_owner(path, limit)?.0)
+}
+
+/// As [`bounded`], with the owner of the file that was read.
+fn with_owner(path: &Path, limit: u64) -> Result<(Vec<u8>, u32), Failure> {
     use std::io::Read;
     let unreadable = |error: std::io::Error| Failure::unreadable(path, &error);
     let on = medium(path)?;
@@ -402,14 +407,16 @@ pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
     file.take(limit)
         .read_to_end(&mut bytes)
         .map_err(unreadable)?;
-    Ok(bytes)
+    Ok((bytes, metadata.uid()))
 }
 
 /// Reads a text that says what to do or whom to trust. The operator may have checked it with `cat`.
 pub fn instructions(path: &Path) -> Result<Vec<u8>, Failure> {
     patterns::refuse_bare(path)?;
     refuse_changeable(path)?;
-    let bytes = bounded(path, 1 << 20)?;
+    let (bytes, owner) = with_owner(path, 1 << 20)?;
+    // A link can lead to another file by now.
+    refuse_owner(path, owner)?;
     let hides = |line: &str| {
         line.contains(|c: char| c.is_control() && c != '\t' || c == char::REPLACEMENT_CHARACTER)
     };
@@ -489,16 +496,15 @@ fn refuse_vanishing(path: &Path) -> Result<(), Failure> {
     } else {
         path.metadata()
     };
-    let uid = meta
-        .map_err(|error| Failure::unreadable(path, &error))?
-        .uid();
+    let meta = meta.map_err(|error| Failure::unreadable(path, &error))?;
+    refuse_owner(path, meta.uid())
+}
+
+fn refuse_owner(path: &Path, uid: u32) -> Result<(), Failure> {
     if [0, rustix::process::geteuid().as_raw()].contains(&uid) {
         return Ok(());
     }
-    Err(unusable(
-        path,
-        "is reached by a link, and belongs to another user",
-    ))
+    Err(unusable(path, "leads to a file of another user"))
 }
 
 /// Refuses a file whose owner and mode do not tell who can change it.

@@ -244,6 +244,7 @@ impl Profile {
             _ => vec![0o600],
         };
         let credential = Credential {
+            exported: false,
             signer: String::new(),
             at,
             create: Create {

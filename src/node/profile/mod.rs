@@ -210,6 +210,9 @@ pub struct Credential {
     /// The credential is supplied from outside: it is checked, but never issued.
     #[serde(default)]
     pub external: bool,
+    /// An optional copy for users, which the control plane writes itself. It may have a token or nothing instead of a certificate, and no CA.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exported: bool,
 }
 
 /// Where a certificate and its key are.

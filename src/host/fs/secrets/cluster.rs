@@ -100,7 +100,13 @@ impl Cluster {
 /// Escapes what JSON allows in a string but YAML reads as the end of a line or refuses. Whoever can annotate a Secret can put it there.
 fn text(object: &Value) -> Zeroizing<Vec<u8>> {
     let plain = Zeroizing::new(object.to_string());
-    let is_odd = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}');
+    let is_odd = |c: char| {
+        c.is_control()
+            || matches!(
+                c,
+                '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}'
+            )
+    };
     // A vector that grows leaves copies of the keys behind.
     let room = plain.len() + 6 * plain.matches(is_odd).count();
     let mut text = Zeroizing::new(Vec::with_capacity(room));
@@ -126,7 +132,7 @@ mod tests {
             "\u{2029}",
             "\u{7f}",
             "\u{85}",
-            "\u{feff}",
+            "\u{feff}\u{fffe}\u{ffff}",
             "x\nresourceVersion: 1\n",
         ] {
             let metadata = serde_json::json!({ "name": "a", "annotations": { "note": note } });
