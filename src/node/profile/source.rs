@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `flag:COMPONENT:NAME` | a flag of a component |
 //! | `fact:NAME` | `node-name`, `hostname` or `addresses`; for Secrets `tenant` or `namespace` |
-//! | `kubeconfig:*` | the server URLs of all kubeconfigs |
+//! | `kubeconfig:*` | the server URLs of the kubeconfigs that no other account can change; in Secrets, of the administrator's |
 //! | `dir-of:SOURCE` | the directory of a path |
 //! | `host:SOURCE` | the hosts of a comma-separated list of URLs |
 //! | `port:SOURCE` | the ports of a comma-separated list of URLs |
