@@ -69,8 +69,8 @@ fn the_answers_to_all_questions_rescue_the_node() {
     terminal
         .wait_for("the kubelet exits at start, so no static pod runs; 11 others are broken too");
     answer_first(&mut terminal, 5);
-    terminal.wait_for("1 renew kubelet-client expired 35 days ago");
-    terminal.wait_for("12 renew super-admin.conf expired 35 days ago");
+    terminal.wait_for("1 renew kubelet-client expired");
+    terminal.wait_for("12 renew super-admin.conf expired");
     let command = format!(
         "rescue-kit run --root={} --operator='A. Operator' --ticket=CHG-1 --yes",
         node.root.display()
@@ -333,6 +333,28 @@ fn a_second_copy_of_the_backup_is_encrypted_wherever_it_goes() {
         terminal.press(Key::Enter);
     }
     assert_eq!(terminal.exit(), 0);
+}
+
+#[test]
+fn a_place_from_the_environment_needs_a_passphrase_and_a_signal_there_stops_the_rescue() {
+    let node = Node::real("p256", "expired");
+    let before = node.snapshot();
+    let stick = node.root.with_file_name("stick");
+    std::fs::create_dir(&stick).unwrap();
+    let env = [("RESCUE_KIT_BACKUP_TO", stick.to_str().unwrap())];
+    let mut terminal = guide_with(&node, CONSOLE, &env);
+    answer_first(&mut terminal, QUESTIONS.len());
+    terminal.wait_for_secret("Passphrase of the copies");
+    terminal.interrupt();
+    assert_eq!(terminal.exit(), 130);
+    assert_eq!(node.snapshot(), before);
+}
+
+#[test]
+fn the_guided_rescue_does_not_begin_as_a_check() {
+    let node = Node::real("p256", "expired");
+    let words = [BINARY, "--root", node.root.to_str().unwrap(), "--check"];
+    assert_eq!(Terminal::start(CONSOLE, &words, &[]).exit(), 2);
 }
 
 #[test]

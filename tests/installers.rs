@@ -244,8 +244,29 @@ fn a_copied_directory_leads_no_staged_key_away_and_brings_no_hidden_one() {
         cat his his >client-ca.crt; printf 'client-ca.crt\nclient-ca.key' >.list";
     other("sh", &["-ec", prepare], beside).exits(0);
     let words = ["ca", "stage", "--out", &text(&beside.join("other"))];
-    node.run(&words).exits(5).says("was hidden");
-    node.run(&words).exits(0).prints("needs --force");
+    for _ in 0..2 {
+        node.run(&words).exits(5).says(".rescue-kit.new exists");
+    }
+}
+
+/// The server trusts every certificate of a CA's file, and signs tokens with a `service.key` beside it.
+#[test]
+fn a_staging_names_all_that_the_server_would_take_and_refuses_a_leaf() {
+    let node = made("k3s");
+    let out = node.root.with_file_name("new");
+    let words = ["ca", "stage", "--out", &text(&out)];
+    node.run(&words).exits(0);
+    let make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=his";
+    let change = |script: String| other("sh", &["-ec", &script], &out.join("tls")).exits(0);
+    change(format!("{make} -keyout service.key >>client-ca.crt"));
+    node.run(&words)
+        .exits(0)
+        .prints("also trusts CN=his")
+        .prints("tls/service.key");
+    change(format!(
+        "{make} -addext basicConstraints=CA:FALSE -keyout server-ca.key | cat - client-ca.crt >server-ca.crt"
+    ));
+    node.run(&words).exits(5).says("is not marked as a CA");
 }
 
 #[test]

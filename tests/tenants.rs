@@ -11,8 +11,9 @@ use base64::engine::general_purpose::STANDARD;
 use tempfile::TempDir;
 
 use crate::cases;
-use crate::harness::{Node, Ran, other};
+use crate::harness::{BINARY, Node, Ran, other};
 use crate::manifests::{secrets, unpacked};
+use crate::pty::{CONSOLE, Key, Terminal};
 
 /// A certificate with its key and its CA, each as `SECRET/KEY`, and its purposes.
 type Leaf = (
@@ -256,7 +257,7 @@ fn a_tenants_secret_does_not_say_what_the_store_of_all_signs() {
     node.write("secrets.yaml", text.replace(&own, &coded("root.crt")));
     node.run(&["run", "--yes", "--only", "apiserver-etcd-client"])
         .exits(5)
-        .says("signed none of this node's certificates");
+        .says("only a certificate with its key tells its user");
 }
 
 /// A kubeconfig in a tenant's Secret can name any files as its certificate and key.
@@ -1080,4 +1081,135 @@ fn an_emptied_credential_of_a_component_is_reported_and_filled_only_by_its_name(
     node.run(&[&run[..], &["--only", "konnectivity-server"]].concat())
         .exits(0);
     node.run(&["verify"]).exits(0);
+}
+
+/// The store does not know the tenant's name, and a certificate without its key may be that of another tenant.
+#[test]
+fn the_operator_names_the_user_of_the_store_if_its_key_is_lost() {
+    let node = exported("kamaji", "expired");
+    let own = "tenant-datastore-certificate/server";
+    edit_value(&node, &format!("{own}.key"), |_| String::new());
+    let desk = TempDir::new().unwrap();
+    let at = desk.path().display();
+    let generate = |flags: &str| {
+        let line = format!("csr generate --only apiserver-etcd-client --out {at}/stick{flags}");
+        node.run(&line.split(' ').collect::<Vec<_>>())
+    };
+    let refusal = generate("").exits(5).stderr;
+    let hinted = refusal
+        .split_whitespace()
+        .find(|word| word.starts_with('{'));
+    let template = hinted.unwrap().replace("USER", "user-of-store");
+    fs::write(desk.path().join("user"), template).unwrap();
+    generate(&format!(" --template apiserver-etcd-client={at}/user")).exits(0);
+    let request = format!("{at}/stick/apiserver-etcd-client.csr");
+    openssl(&["req", "-noout", "-subject", "-in", &request])
+        .exits(0)
+        .prints("user-of-store")
+        .prints("system:masters");
+}
+
+#[test]
+fn no_hint_sends_the_key_of_an_unused_ca_from_a_backup_into_a_secret() {
+    let node = exported("cluster-api", "expired");
+    let key = fs::read_to_string(unpacked(&node.root).path().join("tenant-ca/tls.key")).unwrap();
+    edit_value(&node, "tenant-proxy/tls.key", |_| key.clone());
+    node.run(&["inspect"]).prints("find out who changed it");
+}
+
+/// Whoever can write one Secret puts the certificate of a kubelet there, for which he has the key.
+#[test]
+fn a_new_name_of_the_api_server_goes_into_no_other_secret() {
+    let node = exported("kamaji", "expired");
+    let files = unpacked(&node.root);
+    let make = "openssl req -x509 -CA tenant-ca/ca.crt -CAkey tenant-ca/ca.key -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+        -keyout key -out crt -subj /CN=system:node:w1 -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:w1";
+    other("sh", &["-ec", make], files.path()).exits(0);
+    for ending in ["crt", "key"] {
+        let value = format!("tenant-konnectivity-certificate/tls.{ending}");
+        edit_value(&node, &value, |_| {
+            fs::read_to_string(files.path().join(ending)).unwrap()
+        });
+    }
+    let only = "--only=apiserver,konnectivity-server";
+    node.run(&["run", "--yes", only, "--san", "api.example.org"])
+        .exits(0);
+    let find = "for c in */*.crt; do openssl x509 -in $c -noout -text | grep -q api.example.org && echo $c; done; :";
+    let found = other("sh", &["-c", find], unpacked(&node.root).path()).stdout;
+    assert_eq!(found, "tenant-api-server-certificate/apiserver.crt\n");
+}
+
+#[test]
+fn a_secret_with_countless_values_is_refused_by_its_name() {
+    let node = exported("vcluster", "expired");
+    let text = String::from_utf8(node.read("kubeconfig.yaml")).unwrap();
+    let line = text.lines().find(|line| line.contains(" client-key: "));
+    let line = line.unwrap();
+    let more = (0..501).map(|number| line.replace("client-key", &format!("k{number}")));
+    let lines: Vec<String> = more.chain([line.to_owned()]).collect();
+    node.write("kubeconfig.yaml", text.replace(line, &lines.join("\n")));
+    node.run(&["run", "--yes"])
+        .exits(5)
+        .says("more than 500 values, labels or annotations in Secret vc-tenant");
+}
+
+/// The guided rescue names the due certificates with `--only`, by which an operator allows new rights.
+#[test]
+fn the_guided_rescue_requests_no_new_rights_for_a_secret() {
+    let node = exported("kamaji", "expired");
+    for value in [
+        "tenant-konnectivity-certificate/tls.key",
+        "tenant-ca/ca.key",
+    ] {
+        edit_value(&node, value, |_| String::new());
+    }
+    let folder = node.root.with_file_name("requests");
+    let words = [BINARY, "--root", node.root.to_str().unwrap()];
+    let mut terminal = Terminal::start(CONSOLE, &words, &[]);
+    for (question, line) in [("choice [1]", ""), ("folder [", folder.to_str().unwrap())] {
+        terminal.wait_for_prompt(question, "(< back, q quit):");
+        terminal.type_text(line);
+        terminal.press(Key::Enter);
+    }
+    assert_eq!(terminal.exit(), 0);
+    assert!(folder.join("apiserver.csr").exists());
+    assert!(!folder.join("konnectivity-server.csr").exists());
+}
+
+/// With an SQL database as its store, Kamaji copies a certificate that is only for clients.
+#[test]
+fn a_login_to_the_store_needs_no_usage_of_a_server() {
+    let node = exported("kamaji", "expired");
+    let files = unpacked(&node.root);
+    let make = "openssl req -x509 -CA etcd-certs/ca.crt -CAkey etcd-certs/ca.key -key tenant-datastore-certificate/server.key -days 300 \
+        -subj /CN=postgres -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=clientAuth";
+    let cert = other("sh", &["-ec", make], files.path()).exits(0).stdout;
+    edit_value(&node, "tenant-datastore-certificate/server.crt", |_| {
+        cert.clone()
+    });
+    node.run(&["run", "--yes", "--key-algorithm", "ecdsa-p256"])
+        .exits(0);
+    node.run(&["verify"]).exits(0);
+}
+
+#[test]
+fn a_ca_in_one_kubeconfig_does_not_make_the_operator_end_a_rotation() {
+    let node = exported("vcluster", "expired");
+    let from = node.root.with_file_name("new").display().to_string();
+    let quick = "--key-algorithm=ecdsa-p256";
+    node.run(&["run", "--yes", quick]).exits(0);
+    node.run(&["ca", "rotate", "begin", "--out", &from, "--yes", quick])
+        .exits(0);
+    node.run(&["ca", "rotate", "trust", "--from", &from, "--yes"])
+        .exits(0);
+    let files = unpacked(&node.root);
+    let read = |name: &str| fs::read(files.path().join("tenant-certs").join(name)).unwrap();
+    let trusted = read("client-ca.crt");
+    let more = STANDARD.encode([&trusted[..], &read("etcd-ca.crt")].concat());
+    edit_value(&node, "vc-tenant/config", |text| {
+        text.replace(&STANDARD.encode(&trusted), &more)
+    });
+    node.run(&["ca", "rotate", "sign", "--from", &from, "--yes"])
+        .exits(0)
+        .prints("the last phase of the rotation removes it");
 }

@@ -75,6 +75,8 @@ most_audits=100 most_blocks=16384
 
 fetch_audits() {
 	mkdir -p "audits/$1"
+	# An audit has the flags of the node's components.
+	chmod 700 "audits/$1"
 	on "$1" sh -c 'for run in "${RESCUE_KIT_ROOT:-}"/var/lib/rescue-kit/runs/*/audit.tar.gz; do [ ! -e "$run" ] || echo "$run"; done' |
 		head -c 1000000 | tail -n "$most_audits" | while read -r audit; do
 			run=${audit%/*} && run=${run##*/}

@@ -111,8 +111,7 @@ fn init(context: &Context, args: &CaInit) -> Result<Exit, Failure> {
 fn bundle(context: &Context, args: &CaBundle) -> Result<Exit, Failure> {
     let mut texts = Vec::new();
     for path in &args.certs {
-        config::refuse_changeable(path)?;
-        texts.push((path.clone(), config::bounded(path, 1 << 20)?));
+        texts.push((path.clone(), config::unchangeable(path, 1 << 20)?));
     }
     let choice = config::choice(context.global)?;
     let at = choice.stated.unwrap_or(choice.system);

@@ -1,12 +1,10 @@
-//! The context of a command: global flags, colours, signals, the operator.
+//! The context of a command: global flags, colours, the operator.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 
 use serde::Serialize;
@@ -17,6 +15,7 @@ use crate::cli::config;
 use crate::cli::envelope;
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
+use crate::cli::signals;
 use crate::cli::terminal::progress::Mode;
 use crate::cli::terminal::question::Interview;
 use crate::cli::terminal::{Colour, Painter, can_ask, print_json};
@@ -33,12 +32,12 @@ pub(super) struct Context<'a> {
     pub(super) watch: Stopwatch,
     /// The environment asks for text without escape sequences.
     plain: bool,
-    words: &'a [OsString],
-    signal: Arc<AtomicUsize>,
+    pub(super) words: &'a [OsString],
+    interview: Interview,
     binary: Binary,
     is_guided: bool,
     approver: OnceCell<String>,
-    /// What was read from pipes, which are empty the second time.
+    /// What was read from pipes, which are empty the second time, and from files that were checked.
     pub(super) secrets: RefCell<BTreeMap<PathBuf, Zeroizing<Vec<u8>>>>,
 }
 
@@ -66,7 +65,9 @@ impl<'a> Context<'a> {
             watch: Stopwatch::start(),
             plain,
             words,
-            signal: Arc::default(),
+            interview: Interview {
+                stop: signals::received,
+            },
             binary: Binary {
                 thread,
                 digest: OnceCell::new(),
@@ -78,11 +79,9 @@ impl<'a> Context<'a> {
     }
 
     /// Shows each step of a run, for the operator of a guided rescue.
-    pub(super) fn guided(self, dialogue: &Context) -> Self {
+    pub(super) fn guided(self) -> Self {
         Self {
             is_guided: true,
-            // The dialogue catches signals already, also while the command asks for a passphrase.
-            signal: Arc::clone(&dialogue.signal),
             ..self
         }
     }
@@ -139,30 +138,8 @@ impl<'a> Context<'a> {
     }
 
     /// Asks questions until a signal arrives.
-    pub(super) fn interview(&self) -> Interview<'_> {
-        Interview {
-            stop: Box::new(|| self.signal()),
-        }
-    }
-
-    /// Records SIGHUP, SIGINT and SIGTERM from now on, so that a run can stop between two steps.
-    pub(super) fn catch_signals(&self) -> Result<(), Failure> {
-        use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
-        for signal in [SIGHUP, SIGINT, SIGTERM] {
-            let number = usize::try_from(signal).unwrap_or_default();
-            signal_hook::flag::register_usize(signal, Arc::clone(&self.signal), number).map_err(
-                |error| Failure::new(Exit::Bug, format!("cannot catch signals: {error}"), ""),
-            )?;
-        }
-        Ok(())
-    }
-
-    /// The received signal, if any.
-    pub(super) fn signal(&self) -> Option<i32> {
-        match self.signal.load(Ordering::Relaxed) {
-            0 => None,
-            signal => i32::try_from(signal).ok(),
-        }
+    pub(super) fn interview(&self) -> &Interview {
+        &self.interview
     }
 
     /// The digest of the running binary, if [`Context::new`] was told to compute it.

@@ -155,6 +155,9 @@ impl EndsProgram for TargetError {
     }
 }
 
+/// The hint for a Secret that cannot take a new value.
+const SECRET: &str = "create that Secret again, mutable, with its labels and only its own values";
+
 impl EndsProgram for StoreError {
     fn ending(&self) -> Ending {
         Ending::refused(match self {
@@ -171,6 +174,7 @@ impl EndsProgram for StoreError {
             Self::Cluster { .. } => {
                 "check your rights: kubectl --kubeconfig FILE auth can-i update secrets -n NAMESPACE"
             },
+            Self::FixedSecret { .. } | Self::NoSecret { .. } => SECRET,
             Self::BadPath { .. }
             | Self::BadName { .. }
             | Self::Changed { .. }
@@ -207,7 +211,6 @@ impl EndsProgram for CaError {
                 "issue it there, then on every node: rescue-kit ca rotate trust --from DIR"
             },
             Self::NoKey(_) => "run it on a server",
-            Self::Hidden(_) => "remove that directory, and name a new one",
             Self::NoSoftware(_) => "rescue-kit ca renew, or with other keys: rescue-kit ca rotate",
             Self::Store(error) => return error.ending(),
             Self::Cert { source, .. } if let Some(hint) = source.hint() => hint,
@@ -323,17 +326,8 @@ impl EndsProgram for RescueError {
             Self::Crypto(_) => {
                 Ending::refused("nothing was changed; check that /dev/urandom exists")
             },
-            Self::Failed {
-                source: ApplyError::Converge(error),
-                ..
-            } if !error.hint().is_empty() => {
-                let hint = format!("everything is as it was; {}; then run again", error.hint());
-                Ending::unchanged(Exit::RolledBack, hint)
-            },
-            Self::Failed { .. } | Self::Unproved { .. } => Ending::unchanged(
-                Exit::RolledBack,
-                "everything is as it was; correct the cause, then run again",
-            ),
+            Self::Failed { source, .. } => rolled_back(Some(source)),
+            Self::Unproved { .. } => rolled_back(None),
             Self::Foreign { run, .. } => Ending::refused(format!(
                 "to restore them too, and keep copies of what is there now: rescue-kit rollback {run} --overwrite"
             )),
@@ -390,6 +384,19 @@ impl EndsProgram for RescueError {
             },
         }
     }
+}
+
+fn rolled_back(cause: Option<&ApplyError>) -> Ending {
+    let next = match cause {
+        Some(ApplyError::Converge(error)) if !error.hint().is_empty() => {
+            format!("{}; then run again", error.hint())
+        },
+        Some(ApplyError::Store(StoreError::FixedSecret { .. } | StoreError::NoSecret { .. })) => {
+            format!("{SECRET}, then run again; or renew the others: rescue-kit run --skip ID")
+        },
+        Some(_) | None => "correct the cause, then run again".to_owned(),
+    };
+    Ending::unchanged(Exit::RolledBack, format!("everything is as it was; {next}"))
 }
 
 impl EndsProgram for AccessError {

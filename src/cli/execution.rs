@@ -13,6 +13,7 @@ use crate::cli::context::Context;
 use crate::cli::error::{Failure, meant};
 use crate::cli::exit::Exit;
 use crate::cli::secret;
+use crate::cli::signals;
 use crate::cli::terminal::progress::Progress;
 use crate::cli::terminal::prompt;
 use crate::cli::terminal::question::InputClosed;
@@ -81,7 +82,7 @@ pub(super) fn consent(
             "--yes to do it, --check to see what would be done",
         ));
     }
-    context.catch_signals()?;
+    signals::catch()?;
     let interview = context.interview();
     let items = ["no, change nothing", "yes, do it", "explain: what differs"].map(str::to_owned);
     // The items, a blank line, the question and the prompt.
@@ -194,14 +195,14 @@ pub(super) fn with_options(
         secret::refuse_unused_passphrase(&keeping.copies)?;
     }
     let backup_to = secret::elsewhere(keeping.backup_to.as_deref(), readers.as_ref())?;
-    context.catch_signals()?;
+    signals::catch()?;
     let progress = Progress::new(context.progress(), steps);
     let done = act(&RunOptions {
         metadata: context.run_metadata(),
         backup_to,
         backup_etcd: keeping.copies.backup_etcd,
         sign_key: sign_key.as_ref(),
-        stop: &|| context.signal(),
+        stop: &signals::before_step,
         tell: &|event| progress.event(&event),
         deadline: config::deadline(context.global)?,
         // The run's time does not include the time that the operator took to answer.

@@ -91,11 +91,8 @@ fn program(binary: Option<&Path>) -> Result<File, Failure> {
     let binary = match binary {
         None => std::fs::read(RUNNING)
             .map_err(|error| Failure::unreadable(Path::new(RUNNING), &error))?,
-        Some(path) => {
-            // A link of another user could lead to a private key, and everybody can read a kit.
-            config::refuse_changeable(path)?;
-            config::bounded(path, LARGEST)?
-        },
+        // A link of another user could lead to a private key, and everybody can read a kit.
+        Some(path) => config::unchangeable(path, LARGEST)?,
     };
     Ok(File::program(BINARY, binary))
 }

@@ -37,6 +37,7 @@ mod recorded;
 mod run;
 mod runs;
 mod secret;
+mod signals;
 pub mod terminal;
 mod verify;
 

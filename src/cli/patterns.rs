@@ -3,7 +3,7 @@
 //!
 //! A prepared file system can list names that lead to no file, and hide them later, so a directory is never listed again to find them.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -72,15 +72,17 @@ pub(super) fn refuse_bare(path: &Path) -> Result<(), Failure> {
     Err(Failure::usage(text, BARE))
 }
 
-/// Refuses a public key that `*.pub` may have found as the name of a file, also in a copy of a stick. It has a comment then.
-pub(super) fn refuse_name_as_key(key: &str) -> Result<(), Failure> {
+/// Refuses a public key that a pattern may have found as the name of a file, also in a copy of a stick. It is an argument of its own then,
+/// or has a comment, such as `.pub`.
+pub(super) fn refuse_name_as_key(key: &str, arguments: &[OsString]) -> Result<(), Failure> {
     let words = if key.starts_with("ssh-") { 2 } else { 1 };
     let may_be_file = || Path::new(key).symlink_metadata().is_ok() || is_foreign(Path::new("."));
-    if key.split_whitespace().count() <= words || !may_be_file() {
+    let is_apart = arguments.iter().any(|argument| argument == key);
+    if !is_apart && key.split_whitespace().count() <= words || !may_be_file() {
         return Ok(());
     }
     let text = "the key behind --encrypt-to could be the name of a file in this directory";
-    let hint = "type the key without its comment, or work in another directory";
+    let hint = "type --encrypt-to=KEY without its comment, or work in another directory";
     Err(Failure::usage(text, hint))
 }
 

@@ -86,19 +86,35 @@ fn attempt(
         )));
     }
     consent(context, &inventory, &plan)?;
-    let managed = controller::managed(target, &inventory, &plan)?;
-    if !managed.is_empty() {
-        let seconds = controller::PATIENCE.as_secs();
-        say(&format!(
-            "asking the operator of these Secrets to renew them, for up to {seconds} s"
-        ));
-        let answered = controller::renew(target, &managed)?;
-        if !answered.is_empty() {
-            return after_controller(context, target, (&inventory, policy), keeping, &answered);
-        }
+    if controller_answers(target, &inventory, &plan)? {
+        return after_controller(context, target, (&inventory, policy), keeping);
     }
     let done = execute(context, target, &inventory, plan, keeping, &|_| None)?;
     Ok(done.map(|done| finish(context, &done)))
+}
+
+/// Asks the controller of the Secrets, if there is one, to renew those that the plan would change.
+pub(super) fn controller_answers(
+    target: &Target,
+    inventory: &Inventory,
+    plan: &Plan,
+) -> Result<bool, Failure> {
+    let managed = controller::managed(target, inventory, plan)?;
+    if managed.is_empty() {
+        return Ok(false);
+    }
+    let seconds = controller::PATIENCE.as_secs();
+    say(&format!(
+        "asking the operator of these Secrets to renew them, for up to {seconds} s"
+    ));
+    let answered = controller::renew(target, &managed)?;
+    if !answered.is_empty() {
+        let names = answered.join(", ");
+        say(&format!(
+            "the operator answered for {names}; what it has changed stays"
+        ));
+    }
+    Ok(!answered.is_empty())
 }
 
 /// Renews what the controller of the Secrets left.
@@ -107,12 +123,7 @@ fn after_controller(
     target: &Target,
     (before, policy): (&Inventory, &Policy),
     keeping: &Keeping,
-    answered: &[String],
 ) -> Result<Result<Exit, RescueError>, Failure> {
-    say(&format!(
-        "the operator answered for {}",
-        answered.join(", ")
-    ));
     let (inventory, plan) = controller::rest(target, before, policy)?;
     if plan.is_empty() {
         return Ok(Ok(done_elsewhere(context, &inventory)));
@@ -269,8 +280,15 @@ fn end(
         Direction::Forward => format!("Finish the run {name}?"),
         Direction::Back => format!("Put back every file as it was before the run {name}?"),
     };
+    if keeping.backup_to.is_some() {
+        say("--backup-to is not used: only a new run writes a backup");
+    }
+    let keeping = Keeping {
+        sign_key: keeping.sign_key.clone(),
+        ..Keeping::default()
+    };
     ask(context, &question)?;
-    let done = with_options(context, keeping, 0, |options| {
+    let done = with_options(context, &keeping, 0, |options| {
         if overwrite {
             rescue::roll_back_over(target, name, options)
         } else {

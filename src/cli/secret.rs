@@ -14,6 +14,7 @@ use crate::cli::context::Context;
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
 use crate::cli::patterns;
+use crate::cli::signals;
 use crate::cli::terminal::{prompt, stderr};
 use crate::host::encryption::{self, EncryptionError, Keys, Readers};
 use crate::host::fs::is_descriptor;
@@ -51,20 +52,17 @@ pub(super) fn passphrase(
     if !context.can_ask() {
         return Err(unasked());
     }
-    prompt::passphrase(&format!("Passphrase of {}", printable(of))).ok_or_else(unasked)
+    let ask = || prompt::passphrase(&format!("Passphrase of {}", printable(of)));
+    signals::ending(ask).ok_or_else(unasked)
 }
 
 /// Reads a secret from a file, from an open descriptor such as `/dev/fd/3`, or with `-` from stdin.
 pub(super) fn read(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
-    if !is_open(path) {
-        return config::bounded(path, LIMIT as u64).map(Zeroizing::new);
+    match context.secrets.borrow_mut().entry(path.to_path_buf()) {
+        Entry::Occupied(known) => Ok(known.get().clone()),
+        Entry::Vacant(new) if is_open(path) => Ok(new.insert(read_open(path)?).clone()),
+        Entry::Vacant(_) => config::bounded(path, LIMIT as u64).map(Zeroizing::new),
     }
-    Ok(
-        match context.secrets.borrow_mut().entry(path.to_path_buf()) {
-            Entry::Occupied(known) => known.get().clone(),
-            Entry::Vacant(new) => new.insert(read_open(path)?).clone(),
-        },
-    )
 }
 
 fn read_open(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
@@ -113,8 +111,16 @@ fn is_inherited(path: &Path) -> bool {
 /// Reads a secret that nobody else may have chosen, or read on a removable disk.
 pub(super) fn own(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     refuse_key_as_path(path)?;
-    refuse_exposed(path)?;
-    read(context, path)
+    if is_open(path) {
+        return read(context, path);
+    }
+    config::refuse_changeable(path).map_err(|failure| {
+        let hint = "others may know this secret; keep a new one in your own directory, or carry it encrypted and name: <(age -d FILE)";
+        Failure::new(failure.ending.exit, failure.text, hint)
+    })?;
+    let bytes = Zeroizing::new(config::unchangeable(path, LIMIT as u64)?);
+    let mut known = context.secrets.borrow_mut();
+    Ok(known.entry(path.to_path_buf()).or_insert(bytes).clone())
 }
 
 /// A variable of a pipeline often holds the key itself. An error would repeat it as the path, and `csr sign -` sends errors to the node.
@@ -125,16 +131,6 @@ pub(super) fn refuse_key_as_path(path: &Path) -> Result<(), Failure> {
         return Err(Failure::usage(text, "name its file, or /dev/fd/3"));
     }
     Ok(())
-}
-
-fn refuse_exposed(path: &Path) -> Result<(), Failure> {
-    if is_open(path) {
-        return Ok(());
-    }
-    config::refuse_changeable(path).map_err(|failure| {
-        let hint = "others may know this secret; keep a new one in your own directory, or carry it encrypted and name: <(age -d FILE)";
-        Failure::new(failure.ending.exit, failure.text, hint)
-    })
 }
 
 /// Whether a path stands for stdin or another open descriptor.
@@ -149,7 +145,7 @@ pub(super) fn readers(context: &Context, args: &CopyArgs) -> Result<Option<Reade
     };
     if to == "passphrase" {
         let file = args.passphrase_file.as_deref();
-        file.map_or(Ok(()), refuse_exposed)?;
+        file.map(|file| own(context, file)).transpose()?;
         let passphrase = passphrase(context, file, "the copies")?;
         if file.is_none() && passphrase.chars().count() < SHORTEST {
             let text = "the passphrase is too short: whoever gets a copy can try any number of them, and then has the keys of the CAs";
@@ -175,7 +171,7 @@ pub(super) fn readers(context: &Context, args: &CopyArgs) -> Result<Option<Reade
         return Ok(Some(Readers::with_passphrase(&passphrase)));
     }
     let text = if to.starts_with("age1") || to.starts_with("ssh-") {
-        patterns::refuse_name_as_key(to)?;
+        patterns::refuse_name_as_key(to, context.words)?;
         to.clone()
     } else {
         let path = Path::new(to);

@@ -373,8 +373,13 @@ fn is_secret(flag: &str, value: &str) -> bool {
     let flag = flag.to_lowercase();
     // A secret in Base64 can begin with a slash, too.
     let is_path = value.starts_with('/') && flag.ends_with("file");
-    let logs_in = value.contains("://") && (value.contains(['@', '?']) || flag == "discovery")
-        || value.contains('=') && value.contains("password=");
+    let is_url = value.contains("://");
+    let logs_in = is_url && (value.contains('?') || ["discovery", "manifest-url"].contains(&&*flag))
+        || value.split_once('@').is_some_and(|(user, rest)| user.contains(':') && !rest.starts_with("sha256:"))
+        || value.contains("password=")
+        || flag == "user"
+        // Further flags, which can be any.
+        || value.starts_with('-') && value.contains(['=', ' ']);
     logs_in || !is_path && SECRET.iter().any(|word| flag.contains(word))
 }
 
@@ -571,12 +576,16 @@ mod tests {
             ),
             ("log-url", "https://logs.example.org/in?key=x"),
             ("datastore-endpoint", "host=db password=x"),
+            ("discovery-proxy", "name:x@proxy:3128"),
+            ("manifest-url", "https://example.org/x/pods.yaml"),
+            ("opts", "--user=root:x"),
         ] {
             assert!(is_secret(flag, value), "{flag}");
         }
         for (flag, value) in [
             ("token-auth-file", "/etc/kubernetes/tokens"),
             ("etcd-servers", "https://10.0.0.1:2379"),
+            ("pod-infra-container-image", "pause:3.10@sha256:ee65"),
             ("service-account-key-file", "/etc/kubernetes/pki/sa.pub"),
         ] {
             assert!(!is_secret(flag, value), "{flag}");

@@ -756,8 +756,10 @@ fn flaw(reader: &Reader, credential: &CredentialState, profile: &Profile) -> Opt
         own.any(|name| name == usage.rfc_name())
     };
     let serves_all = cert.extended_usages.is_empty() || has(&Usage::Any);
-    // Some CAs give a server that is also a client only the usage of a server, and most of it works.
-    let is_other = if wanted.contains(&&Usage::ServerAuth) {
+    // Some CAs give a server that is also a client only the usage of a server, and most of it works. Without names, it is a client.
+    let is_other = if wanted.contains(&&Usage::ClientAuth) && rule.san.require.is_empty() {
+        !has(&Usage::ClientAuth)
+    } else if wanted.contains(&&Usage::ServerAuth) {
         !has(&Usage::ServerAuth)
     } else {
         !wanted.is_empty() && !wanted.into_iter().any(has)

@@ -76,8 +76,6 @@ pub enum CaError {
     /// A certificate that must not be in a trust bundle.
     #[error("{} {why}", path.display())]
     NoAnchor { path: PathBuf, why: String },
-    #[error("{} was hidden in that directory, and has another key than this node's CA", .0.display())]
-    Hidden(PathBuf),
     #[error("the template's subject cannot be written")]
     Name(#[from] NameError),
     #[error(transparent)]

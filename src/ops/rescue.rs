@@ -453,9 +453,9 @@ pub fn roll_back_over(
             ApplyError::Store(StoreError::Write { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
                 format!("create its directory, and repeat the command; or give the run up: rescue-kit runs abandon {name}").into()
             },
-            // Whoever can change a Secret can take its label off.
-            ApplyError::Store(_) if target.disk.has_secrets() => {
-                format!("put that Secret back, with its labels, and repeat the command; or give the run up: rescue-kit runs abandon {name}").into()
+            // Whoever can change a Secret can take its label off, or make it immutable.
+            ApplyError::Store(StoreError::NoSecret { .. } | StoreError::FixedSecret { .. }) => {
+                format!("create that Secret again, mutable and with its labels, and repeat the command; or give the run up: rescue-kit runs abandon {name}").into()
             },
             _ => Remedy::RollBackOver(name.to_owned()),
         };

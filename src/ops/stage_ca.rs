@@ -6,6 +6,7 @@
 //! The server is written in Go, which finds no path between two CA certificates with the same subject, key and alternative names
 //! (crypto/x509, `alreadyInChain`). So each new one gets another alternative name, which nothing else reads.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
@@ -23,6 +24,7 @@ use crate::pki::chain;
 use crate::pki::crypto::{self, Signer};
 use crate::pki::issue::{self, Authority};
 use crate::pki::key::PrivateKey;
+use crate::pki::name::quoted_path;
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 
@@ -51,18 +53,17 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
     if out.is_dir() {
         refuse_files_of_others(&host, &absolute(out))?;
     }
-    let shown = |ca: &AuthorityState| {
-        let below = ca.cert_path.strip_prefix(&own);
-        below.is_ok_and(|below| out.join(below).exists())
-    };
-    let shown: Vec<bool> = inventory.authorities.iter().map(shown).collect();
-    let is_of_ca = |name: &str| {
-        let mut cas = inventory.authorities.iter();
-        cas.any(|ca| ca.cert_path.ends_with(name) || ca.key_path.ends_with(name))
-    };
+    let mut places = Vec::new();
+    for authority in &inventory.authorities {
+        let [cert, key] = [&authority.cert_path, &authority.key_path]
+            .map(|path| path.strip_prefix(&own).ok().map(|below| out.join(below)));
+        // An agent has copies of the CA certificates, and no keys.
+        let no_key = || CaError::NoKey(authority.cert_path.clone());
+        places.push(cert.zip(key).ok_or_else(no_key)?);
+    }
     let mut files = Vec::new();
     let mut is_forced = false;
-    for (authority, was_shown) in inventory.authorities.iter().zip(shown) {
+    for (authority, (cert, key)) in inventory.authorities.iter().zip(&places) {
         let half = |error| {
             if files.is_empty() {
                 error
@@ -70,45 +71,71 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
                 CaError::Half(Box::new(error))
             }
         };
-        // An agent has copies of the CA certificates, and no keys.
-        let (Ok(cert), Ok(key)) = (
-            authority.cert_path.strip_prefix(&own),
-            authority.key_path.strip_prefix(&own),
-        ) else {
-            return Err(CaError::NoKey(authority.cert_path.clone()));
+        let is_left = |name: &str, text: &[u8]| {
+            let mut cas = inventory.authorities.iter();
+            cas.any(|ca| {
+                ca.cert_path.parent() == authority.cert_path.parent() && is_renewal(ca, name, text)
+            })
         };
-        let (cert, key) = (out.join(cert), out.join(key));
-        complete_together(cert.parent().unwrap_or(&cert), is_of_ca)
+        complete_together(cert.parent().unwrap_or(cert), is_left)
             .map_err(|error| half(error.into()))?;
         if !cert.exists() {
-            renew(target, authority, inventory.at, (&cert, &key)).map_err(half)?;
+            renew(target, authority, inventory.at, (cert, key)).map_err(half)?;
         }
-        let (new, is_successor) = check(authority, inventory.at, (&cert, &key))?;
-        // An interrupted call leaves only renewals. Another CA came hidden in a copy.
-        if !was_shown && authority.cert().is_none_or(|old| old.spki != new.spki) {
-            return Err(CaError::Hidden(cert));
-        }
+        let (made, is_successor) = check(authority, inventory.at, (cert, key))?;
         is_forced |= !is_successor;
-        let note = if is_successor {
-            ""
-        } else {
-            "; the present CA does not vouch for it, so it needs --force"
-        };
-        files.push(Made {
-            path: cert,
-            what: format!("{} until {}{note}", new.subject, new.not_after.date()),
-            sha256: None,
-        });
+        files.push(made);
     }
     // Another user may have made the directory meanwhile.
     refuse_files_of_others(&host, &absolute(out))?;
+    files.extend(other_files(&host, &places)?);
     let force = if is_forced { " --force" } else { "" };
-    let take = format!("{} {}{force}", software.rotate_ca, out.display());
+    let take = format!("{} {}{force}", software.rotate_ca, quoted_path(out));
     Ok(Staged {
         files,
         next: [take, software.restart.clone()],
         token: own.join("token"),
     })
+}
+
+/// Whether an interrupted call may have left a file. Any other came hidden in a copy, where the operator has not seen it.
+fn is_renewal(ca: &AuthorityState, name: &str, text: &[u8]) -> bool {
+    let Some(old @ [first, ..]) = ca.chain.present().map(Vec::as_slice) else {
+        return false;
+    };
+    if ca.key_path.ends_with(name) {
+        let key = PrivateKey::from_pem(text).ok();
+        let signer = key.and_then(|key| Signer::load(&key).ok());
+        return signer.is_some_and(|signer| signer.public_bits() == first.public_bits());
+    }
+    let certs = Cert::all_from_plain_pem(text).unwrap_or_default();
+    ca.cert_path.ends_with(name)
+        && certs.split_first().is_some_and(|(new, rest)| {
+            rest == old && new.spki == first.spki && crypto::verify(new, first).is_ok()
+        })
+}
+
+/// The files beside those of the CAs. The server takes `service.key` from there, which signs tokens.
+fn other_files(host: &Disk, places: &[(PathBuf, PathBuf)]) -> Result<Vec<Made>, StoreError> {
+    let directories = places.iter().filter_map(|(cert, _)| cert.parent());
+    let mut files = Vec::new();
+    for directory in directories.collect::<BTreeSet<_>>() {
+        for (name, kind) in host.list(&absolute(directory))? {
+            let path = directory.join(name);
+            let is_of_ca = places
+                .iter()
+                .any(|(cert, key)| [cert, key].contains(&&path));
+            if kind == Kind::File && !is_of_ca {
+                files.push(Made {
+                    path,
+                    what: "was there already, and is not checked; the server may take it, too"
+                        .to_owned(),
+                    sha256: None,
+                });
+            }
+        }
+    }
+    Ok(files)
 }
 
 /// The server also takes files that rescue-kit does not write, such as the key for tokens. In a copy, a link can lead back to the stick.
@@ -169,13 +196,13 @@ fn renew(
     Ok(())
 }
 
-/// Checks a new CA as the server does. Also returns whether the old CA vouches for it: without that, the server has to be told to
+/// Checks a new CA as the server does, and describes it. Also returns whether the old CA vouches for it: without that, the server has to be told to
 /// take it.
 fn check(
     authority: &AuthorityState,
     at: Utc,
     (cert, key): (&Path, &Path),
-) -> Result<(Cert, bool), CaError> {
+) -> Result<(Made, bool), CaError> {
     let host = Disk::open(Path::new("/"))?;
     for path in [cert, key] {
         host.refuse_others(&absolute(path))?;
@@ -197,6 +224,9 @@ fn check(
             "holds one certificate, and needs the CA above it or the old one, too",
         ));
     }
+    if let Some(flaw) = new.flaw_as_issuer() {
+        return Err(unfit(&flaw));
+    }
     if let Some(defect) = defect::validity(new, at, RenewBefore::Expired) {
         return Err(unfit(&defect.text(at)));
     }
@@ -209,8 +239,20 @@ fn check(
     let signed = |cert: &Cert, by: &Cert| {
         is_valid(by) && names(cert) != names(by) && crypto::verify(cert, by).is_ok()
     };
-    let is_successor = chain::way(new, others, chain_of(authority)?, &signed).is_ok();
-    Ok((new.clone(), is_successor))
+    let old = chain_of(authority)?;
+    let is_successor = chain::way(new, others, old, &signed).is_ok();
+    let mut what = vec![format!("{} until {}", new.subject, new.not_after.date())];
+    let added = others.iter().filter(|cert| !old.contains(cert));
+    what.extend(added.map(|cert| format!("also trusts {} ({})", cert.subject, cert.sha256())));
+    if !is_successor {
+        what.push("the present CA does not vouch for it, so it needs --force".to_owned());
+    }
+    let made = Made {
+        path: cert.to_path_buf(),
+        what: what.join("; "),
+        sha256: None,
+    };
+    Ok((made, is_successor))
 }
 
 fn chain_of(authority: &AuthorityState) -> Result<&[Cert], CaError> {

@@ -96,6 +96,11 @@ fn allowed_signer<'a>(line: &'a str, namespace: &str) -> Result<Option<AllowedSi
     if who.matches('"').count() % 2 == 1 || who.contains('\\') {
         return Err("has a name with a blank or a backslash".to_owned());
     }
+    // Other signs can look like the `#` of a comment, or hide before one.
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "\"*_".contains(c);
+    if !who.starts_with(is_plain) || who.contains('#') {
+        return Err("has a name that could be taken for a comment".to_owned());
+    }
     let mut field = fields.next().unwrap_or_default();
     let is_type = |field: &str| {
         ["ssh-", "ecdsa-", "sk-"]
@@ -242,6 +247,7 @@ mod tests {
         let others = [
             format!("\"may ssh-ed25519 {evil} x\" {known}"),
             format!("may ssh-rsa {evil}"),
+            format!("\u{ff03} ssh-ed25519 {evil}"),
         ];
         for list in blanks.into_iter().chain(others) {
             let error = approver("rescue-kit", &list, MESSAGE, &signature).unwrap_err();

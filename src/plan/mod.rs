@@ -408,11 +408,11 @@ pub fn reasons(
             vec!["is of the former CA".to_owned()]
         },
         Some(_) if credential.external => Vec::new(),
-        Some(_) => lacking_names(credential, policy),
+        Some(_) => lacking_names(credential, inventory, policy),
         None => reasons_to_renew(credential, inventory, policy),
     };
     if !reasons.is_empty() {
-        reasons.extend(recipe::lost_names(credential, policy));
+        reasons.extend(recipe::lost_names(credential, inventory, policy));
     }
     reasons
 }
@@ -438,15 +438,19 @@ fn reasons_to_renew(
     if policy.templates.contains_key(&credential.id) {
         reasons.push("has a template of its own (--template)".to_owned());
     }
-    reasons.extend(lacking_names(credential, policy));
+    reasons.extend(lacking_names(credential, inventory, policy));
     reasons
 }
 
-fn lacking_names(credential: &CredentialState, policy: &Policy) -> Vec<String> {
+fn lacking_names(
+    credential: &CredentialState,
+    inventory: &Inventory,
+    policy: &Policy,
+) -> Vec<String> {
     let Some(cert) = credential.cert() else {
         return Vec::new();
     };
-    let asked = recipe::asked_names(credential, policy);
+    let asked = recipe::asked_names(credential, inventory, policy);
     let new = asked.filter(|name| !cert.sans.iter().any(|san| san.covers(name)));
     new.map(|name| format!("lacks {name} (--san)")).collect()
 }

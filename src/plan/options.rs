@@ -7,7 +7,7 @@ use crate::node::location::Observed;
 use crate::node::profile::Profile;
 use crate::pki::name::quoted;
 use crate::plan::step::ProcessAction;
-use crate::plan::{self, Plan, Policy, Renewal};
+use crate::plan::{self, Plan, Policy, Renewal, recipe};
 
 /// A way to rescue the node.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -185,9 +185,13 @@ fn needs_remote_ca(refusals: &[Finding], inventory: &Inventory, usual: &Policy) 
         .iter()
         .filter(keyless)
         .filter_map(|refusal| inventory.authority(&refusal.subject));
-    authorities
-        .flat_map(|authority| due_of(authority, inventory, usual))
-        .collect()
+    // They go into `--only`, by which the operator would allow new rights.
+    let is_renewal = |id: &String| {
+        let credential = inventory.credential(id);
+        credential.is_some_and(|credential| !recipe::gives_new_rights(credential, inventory))
+    };
+    let due = authorities.flat_map(|authority| due_of(authority, inventory, usual));
+    due.filter(is_renewal).collect()
 }
 
 /// The due credentials of a CA.

@@ -3,6 +3,8 @@
 //! Alternative names: those of the node's own old certificate stay. `names_to_add` adds the profile's `san.require`, `--san` and the
 //! names in `--template`.
 
+use serde_json::json;
+
 use crate::diagnose::defect;
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
@@ -49,7 +51,7 @@ pub fn recipe(
     let over = policy.templates.get(&credential.id);
     refuse_new_rights(credential, rule, inventory, policy)?;
     let (origin, mut add) = origin(credential, inventory, profile, rule, policy)?;
-    add.extend(names_to_add(credential, policy, over, &origin));
+    add.extend(names_to_add(credential, inventory, policy, over, &origin));
     refuse_chosen_names(credential, inventory, profile, policy, &origin)?;
     let names = every_name(credential, &origin, &add);
     let wished = over
@@ -159,7 +161,7 @@ pub fn unknown_server(
     if !blank || server(credential, inventory, profile).is_some() {
         return None;
     }
-    let why = "is missing and cannot be recreated, because no other kubeconfig or manifest names the server";
+    let why = "is missing and cannot be recreated, because no trusted kubeconfig or manifest names the server";
     Some(skippable(refusal(
         credential,
         why,
@@ -188,10 +190,13 @@ fn server(
 /// The names that `--san` adds to this credential: those with its id, and those without id if it is a server certificate.
 pub fn asked_names<'a>(
     credential: &'a CredentialState,
+    inventory: &Inventory,
     policy: &'a Policy,
-) -> impl Iterator<Item = &'a San> {
-    let serves = credential.cert().is_some_and(|cert| !cert.sans.is_empty())
-        || !credential.wanted.is_empty();
+) -> impl Iterator<Item = &'a San> + use<'a> {
+    // Whoever can write its Secret or its file could put any server's certificate there.
+    let is_vouched = inventory.scope != Scope::Secrets && !credential.may_be_planted;
+    let serves = !credential.wanted.is_empty()
+        || is_vouched && credential.cert().is_some_and(|cert| !cert.sans.is_empty());
     policy.sans.iter().filter_map(move |(id, san)| match id {
         Some(id) => (*id == credential.id).then_some(san),
         None => serves.then_some(san),
@@ -199,7 +204,11 @@ pub fn asked_names<'a>(
 }
 
 /// Says which names the new certificate lacks because another account may have planted the old one.
-pub(super) fn lost_names(credential: &CredentialState, policy: &Policy) -> Option<String> {
+pub(super) fn lost_names(
+    credential: &CredentialState,
+    inventory: &Inventory,
+    policy: &Policy,
+) -> Option<String> {
     let old = credential.cert().filter(|_| credential.may_be_planted)?;
     let wanted = credential.wanted.iter().map(|name| &name.san);
     let hosts = policy
@@ -209,7 +218,7 @@ pub(super) fn lost_names(credential: &CredentialState, policy: &Policy) -> Optio
         .flat_map(|template| &template.hosts);
     let kept: Vec<&San> = wanted
         .chain(hosts)
-        .chain(asked_names(credential, policy))
+        .chain(asked_names(credential, inventory, policy))
         .collect();
     let lost = old
         .sans
@@ -255,10 +264,14 @@ fn origin(
         },
         (Some(old), over) => {
             let over = over.cloned().unwrap_or_default();
-            let mut base = base_template(credential, inventory, profile, rule)?;
+            let user = old.subject.common_name().filter(|_| keeps_subject);
+            let has_user = user.is_some() || over.common_name.is_some();
+            let mut base = base_template(credential, inventory, profile, rule, has_user)?;
             if keeps_subject && over.common_name.is_none() && over.names.is_empty() {
-                base.common_name = old.subject.common_name();
+                base.common_name = user;
                 base.names = groups(&old.subject.organizations());
+            } else {
+                base.common_name = base.common_name.or(user);
             }
             let readable = old.sans.iter().filter(|san| !san.is_malformed());
             let readable =
@@ -279,7 +292,8 @@ fn origin(
                 let hint = format!("give its names: --san {}=NAME", credential.id);
                 return Err(skippable(refusal(credential, &why, &hint)));
             }
-            let base = base_template(credential, inventory, profile, rule)?;
+            let has_user = over.is_some_and(|over| over.common_name.is_some());
+            let base = base_template(credential, inventory, profile, rule, has_user)?;
             Ok((
                 Origin::New(match over {
                     Some(over) => overlay(base, over),
@@ -333,8 +347,16 @@ fn vouched(
     }
 }
 
-/// Refuses to fill a Secret that a control plane need not have, unless it shows that it had the credential or the operator names it.
-/// Whoever added that Secret, or can read it, would get the rights that the layout gives to it.
+/// Whether a Secret that a control plane need not have does not show that it had this credential. Whoever added that Secret, or can read
+/// it, would get the rights that the layout gives to it.
+pub(super) fn gives_new_rights(credential: &CredentialState, inventory: &Inventory) -> bool {
+    let is_renewal = credential.anchor.is_some()
+        && credential.pairs() == Some(true)
+        && !credential.may_be_planted;
+    inventory.scope == Scope::Secrets && credential.optional && !is_renewal
+}
+
+/// Refuses to fill such a Secret, unless the operator names the credential and the control plane does not write it itself.
 fn refuse_new_rights(
     credential: &CredentialState,
     rule: &Credential,
@@ -342,14 +364,7 @@ fn refuse_new_rights(
     policy: &Policy,
 ) -> Result<(), Finding> {
     let id = &credential.id;
-    let is_renewal = credential.anchor.is_some()
-        && credential.pairs() == Some(true)
-        && !credential.may_be_planted;
-    if inventory.scope != Scope::Secrets
-        || !credential.optional
-        || is_renewal
-        || policy.only.contains(id)
-    {
+    if !gives_new_rights(credential, inventory) || policy.only.contains(id) && !rule.exported {
         return Ok(());
     }
     let groups = rule.create.o.iter().map(|group| format!(" of {group}"));
@@ -452,7 +467,7 @@ fn refuse_chosen_names(
     if inventory.scope != Scope::Files || !profile.admin.is_empty() || !signs_for_others {
         return Ok(());
     }
-    let mut known: Vec<&San> = asked_names(credential, policy).collect();
+    let mut known: Vec<&San> = asked_names(credential, inventory, policy).collect();
     known.extend(match origin {
         Origin::Old(cert) => &cert.sans,
         Origin::New(template) => &template.hosts,
@@ -476,12 +491,13 @@ fn refuse_chosen_names(
     })
 }
 
-/// The profile's template, with the common name and groups filled in.
+/// The profile's template, with the common name and groups filled in. `has_user`: the caller knows a common name.
 fn base_template(
     credential: &CredentialState,
     inventory: &Inventory,
     profile: &Profile,
     rule: &Credential,
+    has_user: bool,
 ) -> Result<Template, Finding> {
     let text = template::text(&rule.create.template).unwrap_or_default();
     let mut base = Template::parse(text.as_bytes()).map_err(|error| {
@@ -491,16 +507,12 @@ fn base_template(
             "rescue-kit profile validate",
         )
     })?;
-    let cn = source::all(&rule.create.cn, profile, &inventory.facts);
-    let Some(cn) = cn.into_iter().next() else {
-        let why = "is missing and cannot be recreated, because the node's name is not known";
-        return Err(refusal(
-            credential,
-            why,
-            "write the node's name into /etc/hostname of that root",
-        ));
-    };
-    base.common_name = Some(cn.value);
+    let users = source::all(&rule.create.cn, profile, &inventory.facts);
+    let mut users = users.into_iter().map(|user| user.value);
+    base.common_name = users.find(|user| !user.is_empty());
+    if base.common_name.is_none() && !has_user {
+        return Err(unknown_user(credential, rule));
+    }
     for other in inventory.sharing(credential) {
         let Some(rule) = profile.credential.get(&other.id) else {
             continue;
@@ -515,6 +527,20 @@ fn base_template(
         }
     }
     Ok(base)
+}
+
+fn unknown_user(credential: &CredentialState, rule: &Credential) -> Finding {
+    if !rule.create.cn.is_empty() {
+        let why = "is missing and cannot be recreated, because the node's name is not known";
+        let hint = "write the node's name into /etc/hostname of that root";
+        return refusal(credential, why, hint);
+    }
+    let why = "cannot be recreated, because only a certificate with its key tells its user";
+    let groups = rule.create.o.iter().map(|group| json!({ "O": group }));
+    let template = json!({ "CN": "USER", "names": groups.collect::<Vec<_>>() });
+    let id = &credential.id;
+    let hint = format!("write {template} into a file, then: --template {id}=FILE");
+    skippable(refusal(credential, why, &hint))
 }
 
 fn groups(organizations: &[String]) -> Vec<(Attribute, String)> {
@@ -540,6 +566,7 @@ fn overlay(mut base: Template, over: &Template) -> Template {
 /// The names to add to those of the origin, without duplicates.
 fn names_to_add(
     credential: &CredentialState,
+    inventory: &Inventory,
     policy: &Policy,
     over: Option<&Template>,
     origin: &Origin,
@@ -548,7 +575,7 @@ fn names_to_add(
         Origin::Old(cert) => &cert.sans,
         Origin::New(template) => &template.hosts,
     };
-    let asked = asked_names(credential, policy).map(|san| wanted(san, "--san"));
+    let asked = asked_names(credential, inventory, policy).map(|san| wanted(san, "--san"));
     let hosts = over
         .map_or(&[][..], |t| &t.hosts)
         .iter()

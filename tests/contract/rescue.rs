@@ -292,7 +292,7 @@ fn a_new_kubeconfig_takes_nothing_else_from_another_one() {
     other("sh", &["-ec", change], &node.path("/etc/kubernetes")).exits(0);
     node.run(&["run", "--yes"])
         .exits(5)
-        .says("no other kubeconfig or manifest names the server");
+        .says("no trusted kubeconfig or manifest names the server");
 }
 
 /// A directory with such a name can be on a stick.

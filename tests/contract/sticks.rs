@@ -63,7 +63,7 @@ fn no_link_on_a_stick_is_followed() {
             'ca rotate trust --from stick/folder --yes' 'backup restore --plain-copy stick/folder --yes' 'plan --answers stick/file' \
             'kit build --out stick/kit --binary stick/file' 'backup create --to stick --encrypt-to stick/file' \
             'plan --from stick/file' 'run --all --yes --sign-key stick/file'; do
-            refused 'through a link on a removable disk' $words
+            refused 'through a link on a disk that others' $words
         done"#;
     for kind in ["ext4", "btrfs"] {
         with_stick(kind, script);
@@ -105,6 +105,8 @@ fn a_copy_of_what_was_on_a_stick_cannot_look_different_to_the_operator() {
         refused 'link into /proc' ca rotate trust --from new --yes
         refused 'link into /proc' ca bundle new/ca.crt
         printf 'all = true # \302\2332K\n' >answers
+        refused 'could hide other lines' plan --answers answers
+        printf 'all = true # \342\200\213\n' >answers
         refused 'could hide other lines' plan --answers answers
         cp -a root backup.tar
         refused 'is a directory, not a backup' backup restore backup.tar --yes";
@@ -779,7 +781,8 @@ fn the_name_of_a_file_becomes_no_key_for_the_copies() {
         named="$(age-keygen | age-keygen -y)
         #.pub"; touch "$named"; rk backup create --to stick --encrypt-to *.pub 2>&1 | grep 'without its comment'; cd stick
         rk backup create --to . --encrypt-to "$key" 2>&1 | grep 'without its comment'
-        rk backup create --to . --encrypt-to "${key% *}""#;
+        rk backup create --to . --encrypt-to="${key% *}"
+        cd; touch "$(age-keygen | age-keygen -y)"; rk backup create --to . --encrypt-to age* 2>&1 | grep 'could be the name'"#;
     with_stick("ext4", script);
 }
 
@@ -1075,6 +1078,7 @@ fn a_disk_that_is_mounted_as_the_manual_says_counts_as_a_stick() {
     let script = r"chown 0 image; rk backup create --to stick
         mount -o remount,nosymfollow stick
         refused 'mounted with nosymfollow' backup create --to stick
+        refused 'mounted with nosymfollow' --state-dir /var/lib/../..$stick/state backup create
         mount --bind stick /var/lib; rk --state-dir /var/lib/rescue-kit backup create";
     with_stick("ext4", script);
 }
@@ -1104,6 +1108,36 @@ fn a_disk_that_is_mounted_after_the_check_gets_no_plain_copy() {
         [ -z "$(find stick/ -type f)" ]"#;
     let said = with_stick("ext4", script).stderr;
     assert!(said.contains("other users"), "{said}");
+}
+
+#[test]
+fn a_disk_that_is_mounted_after_the_check_gets_no_new_key() {
+    let script = r#"mkdir place
+        user='|grep -q "stopped by"; mount --bind stick place; kill -CONT "$(cat pid)"; cat >/dev/null'
+        strace -o "$user" -P "$pki/ca.crt" -e trace=read -e inject=read:signal=STOP:when=1 \
+            sh -c 'echo $$ >pid; exec "$0" ca rotate begin --out place --yes' "$binary" && exit 1
+        [ -z "$(find stick/ -type f)" ]"#;
+    let said = with_stick("ext4", script).stderr;
+    assert!(said.contains("private key"), "{said}");
+}
+
+/// A damaged stick can keep a run busy for hours before its first step. Here the program is at the same place when the signals arrive.
+#[test]
+fn a_second_signal_ends_a_run_until_its_first_step() {
+    let script = r#"signals() {
+            strace -o trace -e trace="$1" -e inject="$1:signal=TERM:when=$2" "$binary" run --all --yes >said 2>&1 || :
+        }
+        cp -a "$pki" before
+        signals fsync 1..2; grep 'killed by SIGTERM' trace; diff -r before "$pki"
+        signals renameat,renameat2 12+; grep 'exited with 143' trace; rk resume --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_rollback_announces_no_copy() {
+    let script = r#"rk run --all --yes; rk rollback --yes --backup-to stick --encrypt-to "$(age-keygen | age-keygen -y)" 2>said
+        grep 'is not used' said; ! grep 'private key' said"#;
+    with_stick("ext4", script);
 }
 
 #[test]
@@ -1153,5 +1187,21 @@ fn a_link_that_leads_nowhere_is_not_taken_for_a_file_of_root() {
             rm -r run/1000
         done
         [ "$look" -gt 0 ]"#;
+    with_stick("ext4", script);
+}
+
+/// His directory in `/run/user` is root's for a moment when he logs out. Here it becomes his before each time that a file is opened.
+#[test]
+fn a_directory_that_becomes_a_users_after_the_check_brings_no_new_ca() {
+    let script = r#"rk ca rotate begin ca --out true --yes; rk ca rotate begin ca --out his --yes; mkdir new; cp true/ca.crt new
+        user='|grep -q "stopped by" && install -m 644 -o 1000 his/ca.crt new && kill -CONT "$(cat pid)"; cat >/dev/null'
+        looks() { strace "$@" -P "$PWD/new" -e trace=openat sh -c 'echo $$ >pid; exec "$0" ca rotate trust ca --from new --yes' "$binary"; }
+        cp -a root kept; looks -o trace
+        for look in $(seq "$(grep -c '"ca.crt"' trace)"); do
+            rm -r root; cp -a kept root; install -m 644 true/ca.crt new
+            looks -o "$user" -e inject=openat:signal=STOP:when=$(grep -n '"ca.crt"' trace | sed -n "${look}s/:.*//p") >said 2>&1 || :
+            if grep -qF "$(tail -n 3 his/ca.crt | head -n 1)" "$pki/ca.crt"; then exit 1; fi
+        done
+        [ "$look" -gt 1 ]"#;
     with_stick("ext4", script);
 }

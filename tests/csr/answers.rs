@@ -373,6 +373,14 @@ fn other_files_and_unrequested_certificates_are_refused() {
         "scheduler.conf.crt has more certificates than a chain can have",
         "keep only the leaf and its intermediate CAs",
     );
+    let request = trip.on_stick("scheduler.conf.csr").display().to_string();
+    let forge = format!(
+        "openssl req -x509 -newkey ed25519 -nodes -keyout k -out c -subj {}; openssl x509 -req -in {request} -CA c -CAkey k -out {}",
+        "/OU=name".repeat(2000),
+        crt.display()
+    );
+    other("sh", &["-ec", &forge], Path::new(&trip.desk(""))).exits(0);
+    assert!(trip.install(&[]).exits(5).stderr.len() < 8000);
     fs::remove_file(&crt).unwrap();
     fs::write(trip.on_stick("kubelet-serving.crt"), ca).unwrap();
     refused(
@@ -384,6 +392,12 @@ fn other_files_and_unrequested_certificates_are_refused() {
     trip.install(&[])
         .exits(5)
         .says("stick has no signed certificates");
+    for number in 10..50 {
+        fs::write(trip.on_stick(&format!("other-{number}.crt")), "").unwrap();
+    }
+    trip.install(&[])
+        .exits(5)
+        .says("other-40.crt and the files after it were not read");
 }
 
 #[test]

@@ -81,6 +81,11 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
         let files = fs::read_dir(bench.path("audits/cp1")).unwrap();
         files.map(|file| file.unwrap().path()).collect::<Vec<_>>()
     };
+    let mode = fs::metadata(bench.path("audits/cp1"))
+        .unwrap()
+        .permissions()
+        .mode();
+    assert_eq!(mode & 0o077, 0);
     let found = audits();
     assert_eq!(found.len(), 1, "{found:?}");
     let audit = found[0].to_str().unwrap();

@@ -97,6 +97,11 @@ const PAUSE: &str = r#"
     exits 0 run --yes --only front-proxy-client --all
     grep "issued 1 certificates" said
     exits 0 rollback --yes
+    # The annotations of a Secret may have 256 KiB, so these leave no room for a request to the operator.
+    printf '[{"op":"add","path":"/metadata/annotations","value":{"full":"%262130s"}},{"op":"add","path":"/immutable","value":true}]' '' >patch
+    kubectl --namespace tenant-b patch secret $secret --type json --patch-file patch
+    exits 6 run --yes --only front-proxy-client --all
+    tr -s ' \n' ' ' <said | grep "refuses to change the Secret $secret.*--skip ID"
 "#;
 
 #[test]

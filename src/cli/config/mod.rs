@@ -23,7 +23,7 @@ use crate::pki::cert_template::Template;
 use crate::pki::digest::Digest;
 use crate::pki::issue::SHORTEST_VALIDITY;
 use crate::pki::key::KeyAlgorithm;
-use crate::pki::name::{quoted_path, word};
+use crate::pki::name::{is_unsafe, quoted_path, word};
 use crate::pki::pem;
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
@@ -64,7 +64,9 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
         let at = Path::new("/").join(state_dir);
         // `/var` can have a disk of its own: in a bare chroot, or with stricter options.
         let may_be_own = |on| matches!(on, Medium::Unknown | Medium::WithoutLinks);
-        if medium(&at)?.is_some_and(|on| !may_be_own(on) || !at.starts_with("/var/lib")) {
+        let disk = |path: &Path| Some(path.metadata().ok()?.dev());
+        let is_in_var = || at.ancestors().find_map(disk) == disk(Path::new("/var/lib"));
+        if medium(&at)?.is_some_and(|on| !may_be_own(on) || !is_in_var()) {
             refuse_foreign_place(&at)?;
         }
     }
@@ -240,8 +242,9 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
             continue;
         }
         // Before it is read: a stick can disconnect itself afterwards.
-        let is_changeable = refuse_changeable(&path).is_err();
-        let bytes = bounded(&path, 1 << 20)?;
+        let was_changeable = refuse_changeable(&path).is_err();
+        let (bytes, is_own) = with_owner(&path, 1 << 20)?;
+        let is_changeable = was_changeable || !is_own;
         if pem::key_lines(&bytes) > 0 {
             let text = format!(
                 "{} has a private key, but goes to every node",
@@ -376,14 +379,25 @@ pub fn binary_digest() -> Option<Digest> {
 const SYSFS: i64 = 0x6265_6572;
 
 const NOT_REGULAR: &str = "is not a regular file";
+const OF_ANOTHER: &str = "leads to a file of another user";
 
 /// Reads a file that the operator named, of at most `limit` bytes. Refuses FIFOs, which could block.
 pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
     Ok(with_owner(path, limit)?.0)
 }
 
-/// As [`bounded`], with the owner of the file that was read.
-fn with_owner(path: &Path, limit: u64) -> Result<(Vec<u8>, u32), Failure> {
+/// As [`bounded`], for a file that no other user can change.
+pub fn unchangeable(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
+    refuse_changeable(path)?;
+    // A link can lead to another file by now.
+    match with_owner(path, limit)? {
+        (bytes, true) => Ok(bytes),
+        (_, false) => Err(unusable(path, OF_ANOTHER)),
+    }
+}
+
+/// As [`bounded`], and whether the file that was read belongs to root or the operator, on a disk of this machine.
+fn with_owner(path: &Path, limit: u64) -> Result<(Vec<u8>, bool), Failure> {
     use std::io::Read;
     let unreadable = |error: std::io::Error| Failure::unreadable(path, &error);
     let on = medium(path)?;
@@ -396,7 +410,8 @@ fn with_owner(path: &Path, limit: u64) -> Result<(Vec<u8>, u32), Failure> {
     // Another user's link can lead to what the kernel says about his process, and he can let the reader wait for ever.
     let is_of_kernel =
         rustix::fs::fstatfs(&file).is_ok_and(|found| [rights::PROC, SYSFS].contains(&found.f_type));
-    let has_become_link = on.is_some() && Medium::of(file.as_fd()) != on;
+    let medium = Medium::of(file.as_fd());
+    let has_become_link = on.is_some() && medium != on;
     if is_of_kernel || has_become_link || !metadata.is_file() {
         return Err(unusable(path, NOT_REGULAR));
     }
@@ -407,24 +422,22 @@ fn with_owner(path: &Path, limit: u64) -> Result<(Vec<u8>, u32), Failure> {
     file.take(limit)
         .read_to_end(&mut bytes)
         .map_err(unreadable)?;
-    Ok((bytes, metadata.uid()))
+    Ok((bytes, is_trusted(metadata.uid()) && medium.is_none()))
 }
 
 /// Reads a text that says what to do or whom to trust. The operator may have checked it with `cat`.
 pub fn instructions(path: &Path) -> Result<Vec<u8>, Failure> {
     patterns::refuse_bare(path)?;
-    refuse_changeable(path)?;
-    let (bytes, owner) = with_owner(path, 1 << 20)?;
-    // A link can lead to another file by now.
-    refuse_owner(path, owner)?;
+    let bytes = unchangeable(path, 1 << 20)?;
     let hides = |line: &str| {
-        line.contains(|c: char| c.is_control() && c != '\t' || c == char::REPLACEMENT_CHARACTER)
+        let is_blank = |c: char| c == '\t' || c.is_whitespace() && !c.is_control();
+        line.contains(|c| is_unsafe(c) && !is_blank(c) || c == char::REPLACEMENT_CHARACTER)
     };
     let Some(index) = String::from_utf8_lossy(&bytes).lines().position(hides) else {
         return Ok(bytes);
     };
     let text = format!(
-        "line {} of {} is not UTF-8, or has a control character, which could hide other lines",
+        "line {} of {} is not UTF-8, or has an invisible character, which could hide other lines",
         index + 1,
         path.display()
     );
@@ -497,14 +510,14 @@ fn refuse_vanishing(path: &Path) -> Result<(), Failure> {
         path.metadata()
     };
     let meta = meta.map_err(|error| Failure::unreadable(path, &error))?;
-    refuse_owner(path, meta.uid())
-}
-
-fn refuse_owner(path: &Path, uid: u32) -> Result<(), Failure> {
-    if [0, rustix::process::geteuid().as_raw()].contains(&uid) {
+    if is_trusted(meta.uid()) {
         return Ok(());
     }
-    Err(unusable(path, "leads to a file of another user"))
+    Err(unusable(path, OF_ANOTHER))
+}
+
+fn is_trusted(uid: u32) -> bool {
+    [0, rustix::process::geteuid().as_raw()].contains(&uid)
 }
 
 /// Refuses a file whose owner and mode do not tell who can change it.

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::cli::config::{authorities, bounded, refuse_changeable, refuse_uncomparable};
+use crate::cli::config::{
+    OF_ANOTHER, authorities, refuse_changeable, refuse_uncomparable, unchangeable, unusable,
+};
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
 use crate::node::profile::Profile;
@@ -13,7 +15,6 @@ use crate::pki::crypto::{self, Signer};
 use crate::pki::digest::Digest;
 use crate::pki::key::PrivateKey;
 use crate::pki::pem;
-use crate::plan::Given;
 use crate::plan::rotation::{NewPair, Successor};
 
 /// Reads the new CAs: `ID.crt`, and `ID.key` if the directory has it.
@@ -29,9 +30,13 @@ pub fn successors(
         return Err(Failure::usage(text, "rescue-kit ca rotate begin --out DIR"));
     }
     given.retain(|id, _| ids.is_empty() || ids.contains(id));
-    let each = given.into_iter().map(|(id, Given { mut chain, .. })| {
+    let each = given.into_iter().map(|(id, given)| {
+        let (path, mut chain) = (dir.join(format!("{id}.crt")), given.chain);
+        if given.is_changeable {
+            return Err(unusable(&path, OF_ANOTHER));
+        }
         chain.dedup();
-        refuse_broken_chain(&dir.join(format!("{id}.crt")), &chain)?;
+        refuse_broken_chain(&path, &chain)?;
         let key = matching_key(dir, &id, chain.first().map(Cert::key_digest))?;
         Ok((id, Successor { chain, key }))
     });
@@ -73,7 +78,7 @@ pub fn new_pairs(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, NewPa
             let text = format!("{} has no {id}.pub", dir.display());
             return Err(Failure::usage(text, hint));
         }
-        let text = bounded(&path, 1 << 20)?;
+        let text = unchangeable(&path, 1 << 20)?;
         let keys = public_keys(&text).filter(|_| pem::is_plain(&text));
         let Some([public]) = keys.as_deref() else {
             let text = format!(
@@ -100,7 +105,7 @@ fn matching_key(dir: &Path, id: &str, public: Option<Digest>) -> Result<Option<P
         let hint = "on a worker, remove it; on a control plane, replace it with the unencrypted key that matches the public key in this directory";
         Failure::new(Exit::Refused, text, hint)
     };
-    let key = PrivateKey::from_pem(&bounded(&path, 1 << 20)?);
+    let key = PrivateKey::from_pem(&unchangeable(&path, 1 << 20)?);
     let key = key.map_err(|error| refuse(&error.to_string()))?;
     let signer = Signer::load(&key).map_err(|error| refuse(&error.to_string()))?;
     if Some(Digest::of(signer.public_bits())) != public {

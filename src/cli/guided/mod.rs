@@ -16,6 +16,7 @@ use crate::cli::exit::Exit;
 use crate::cli::terminal::question::Reply;
 use crate::cli::terminal::{size, stderr, stdout};
 use crate::cli::{explain, inspect};
+use crate::cli::{run, signals};
 use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::listing;
 use crate::node::inventory::Inventory;
@@ -34,7 +35,11 @@ use crate::report::text::labelled;
 use questions::{Question, Step};
 
 pub(super) fn guided(context: &Context) -> Result<Exit, Failure> {
-    context.catch_signals()?;
+    if context.global.check {
+        let text = "the guided rescue has no --check: it shows its plan, and asks before it changes anything";
+        return Err(Failure::usage(text, "rescue-kit run --check"));
+    }
+    signals::catch()?;
     loop {
         let target = context.target()?;
         if let Some(name) = runs::unfinished_run(&target)? {
@@ -214,10 +219,13 @@ impl<'a> Visit<'a> {
 
     /// Applies the plan under the lock. If a planned file has changed meanwhile, the node is inspected again.
     fn carry_out(&self, ready: &Ready, inventory: &Inventory, plan: Plan) -> Result<Step, Failure> {
-        let context =
-            Context::new(&ready.arguments.global, &ready.words, true).guided(self.context);
+        let context = Context::new(&ready.arguments.global, &ready.words, true).guided();
         let _lock = self.target.lock()?;
         rescue::refuse_unfinished(&self.target)?;
+        if run::controller_answers(&self.target, inventory, &plan)? {
+            stderr("if it keeps answering without renewing, use the command without questions\n");
+            return Ok(Step::Again);
+        }
         match execution::execute(
             &context,
             &self.target,
@@ -247,8 +255,7 @@ impl<'a> Visit<'a> {
 
     /// Shows a text page by page; the next question has `below` lines.
     fn show(&self, text: &str, below: usize) -> Result<(), Failure> {
-        let interview = self.context.interview();
-        interview.show(text, below).map_err(silence)
+        self.context.interview().show(text, below).map_err(silence)
     }
 }
 
@@ -334,7 +341,7 @@ fn show(context: &Context, done: &Done) -> Exit {
 /// The command that undoes a run.
 fn undo(context: &Context, run: &str) -> String {
     let mut places = given(context.global);
-    places.retain(|(flag, _)| ["root", "profile", "state-dir"].contains(&flag.as_str()));
+    places.retain(|(flag, _)| !["deadline", "now", "reason"].contains(&flag.as_str()));
     let last = ["rollback", run].map(str::to_owned);
     options::command(&options::typed(&places).chain(last).collect::<Vec<_>>())
 }
@@ -350,10 +357,32 @@ fn given(global: &Global) -> Vec<(String, String)> {
         (text != usual).then_some(text)
     };
     add("root", path(&global.root, "/"));
+    add(
+        "kubeconfig",
+        global.kubeconfig.as_ref().and_then(|file| path(file, "")),
+    );
+    add("tenant", global.tenant.clone());
     add("profile", global.profile.clone());
     add("now", global.now.clone());
     add("state-dir", path(&global.state_dir, "var/lib/rescue-kit"));
     add("deadline", global.deadline.clone());
     add("reason", global.reason.clone());
     given
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Without these flags, a command changes the machine on which it is typed.
+    #[test]
+    fn commands_of_the_guided_rescue_name_its_tenant() {
+        let words = ["rescue-kit", "--kubeconfig=file", "--tenant=a/b"].map(Into::into);
+        let arguments = crate::cli::parse(&words).unwrap();
+        let context = Context::new(&arguments.global, &words, false);
+        assert_eq!(
+            undo(&context, "RUN"),
+            "rescue-kit --kubeconfig=file --tenant=a/b rollback RUN"
+        );
+    }
 }

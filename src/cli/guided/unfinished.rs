@@ -79,7 +79,7 @@ fn take_up(
     words.extend(options::typed(&given(context.global)));
     let words = context.typed(&words);
     let arguments = parse(&words)?;
-    let context = Context::new(&arguments.global, &words, true).guided(context);
+    let context = Context::new(&arguments.global, &words, true).guided();
     let _lock = target.lock()?;
     let done = execution::with_options(&context, &Keeping::default(), 0, |options| {
         rescue::resume_or_roll_back(target, name, way, options)

@@ -40,12 +40,12 @@ pub enum InputClosed {
 }
 
 /// Asks questions on the terminal until a signal arrives.
-pub struct Interview<'a> {
+pub struct Interview {
     /// The received signal, if any.
-    pub stop: Box<dyn Fn() -> Option<i32> + 'a>,
+    pub stop: fn() -> Option<i32>,
 }
 
-impl Interview<'_> {
+impl Interview {
     /// Shows numbered items and returns the index of the chosen one. An empty line means the first.
     pub fn choose(&self, items: &[String]) -> Result<Reply<usize>, InputClosed> {
         let width = items.len().to_string().len();

@@ -405,6 +405,10 @@ fn authority_findings(
     };
     let leave_out = || leave_out(&authority.id, inventory);
     let last_resort = || match leave_out() {
+        // Whoever has put a wrong key there would get the true one.
+        Remedy::Nothing if !authority.may_get_key(inventory) => {
+            "find out who changed it, and take that right away before you put its key back".into()
+        },
         Remedy::Nothing => "take its files from a backup: rescue-kit backup list".into(),
         remedy => remedy,
     };
@@ -575,6 +579,10 @@ fn credential_findings(
                 Remedy::RequestCertificates
             },
             Defect::OutlivesIssuer(_) => "renew the CA before it expires".into(),
+            // Whoever can change one kubeconfig must not make the operator drop a CA early.
+            Defect::TrustsAnother(_) if signer.is_some_and(AuthorityState::is_rotating) => {
+                "the last phase of the rotation removes it, too: rescue-kit ca rotate".into()
+            },
             Defect::TrustsAnother(_) => {
                 "unless that CA replaces the present one just now: rescue-kit ca rotate drop".into()
             },

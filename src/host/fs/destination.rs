@@ -254,7 +254,7 @@ pub fn is_descriptor(path: &Path) -> bool {
 fn carried_link(path: &Path) -> StoreError {
     StoreError::Refused {
         path: path.to_path_buf(),
-        why: "leads through a link on a removable disk or a share".to_owned(),
+        why: "leads through a link on a disk that others may have changed, such as a stick or a share".to_owned(),
     }
 }
 

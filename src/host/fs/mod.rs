@@ -100,6 +100,14 @@ pub enum StoreError {
         mode: u32,
         source: io::Error,
     },
+    #[error("{} is in a Secret that is missing, or has lost its label", path.display())]
+    NoSecret { path: PathBuf },
+    /// The API server finds the new Secret invalid: it is immutable, or would be too large.
+    #[error("the management cluster refuses to change the Secret {name}")]
+    FixedSecret {
+        name: String,
+        source: Box<KubeError>,
+    },
     #[error("cannot open the directory {}", path.display())]
     Open { path: PathBuf, source: io::Error },
     /// Another user could replace what is written there.

@@ -53,14 +53,14 @@ pub fn write_together(
         // A user may have mounted another disk there since the path was checked.
         let has_key = || files.iter().any(|(_, bytes)| pem::key_lines(bytes) > 0);
         if to.dir.medium().is_some() && has_key() {
-            let why = "is on a removable disk or a share, which gets no private key".to_owned();
+            let why = "is on a disk that others may read, such as a stick, a share or FAT, and gets no private key".to_owned();
             return Err(StoreError::Refused {
                 path: to.dir.path(),
                 why,
             });
         }
         to.dir
-            .complete(|left| files.iter().any(|(name, _)| *name == left))?;
+            .complete(|left, _| files.iter().any(|(name, _)| *name == left))?;
         for (name, _) in files {
             if to.dir.exists(name)? {
                 let path = to.dir.path().join(name);
@@ -76,11 +76,11 @@ pub fn write_together(
     written
 }
 
-/// Ends what an interrupted [`write_together`] left in a directory of this host: completes it, or removes it. Refuses other
-/// files than the expected ones.
+/// Ends what an interrupted [`write_together`] left in a directory of this host: completes it, or removes it. Refuses a file
+/// whose name and content are not expected.
 pub fn complete_together(
     directory: &Path,
-    is_expected: impl Fn(&str) -> bool,
+    is_expected: impl Fn(&str, &[u8]) -> bool,
 ) -> Result<(), StoreError> {
     if directory.is_dir() {
         RunDir::on_host(directory)?.complete(is_expected)?;
@@ -163,7 +163,7 @@ impl RunDir {
 
     /// Ends what an interrupted call left. Where others can make files, it may be something else that was given this name, such as a
     /// private directory of root's, so it is refused. So are files that the caller does not expect: they may have come hidden in a copy.
-    fn complete(&self, is_expected: impl Fn(&str) -> bool) -> Result<(), StoreError> {
+    fn complete(&self, is_expected: impl Fn(&str, &[u8]) -> bool) -> Result<(), StoreError> {
         let path = self.path().join(STAGE);
         let own = self.open_directory("").map_err(failed!(Open, path))?;
         let stat = rustix::fs::fstat(&own).map_err(failed!(Open, path))?;
@@ -176,8 +176,13 @@ impl RunDir {
         }
         if let Some(stage) = self.inside(STAGE)? {
             let list = stage.read(LIST)?.unwrap_or_default();
-            if !String::from_utf8_lossy(&list).lines().all(is_expected) {
-                return Err(StoreError::Exists { path });
+            for name in String::from_utf8_lossy(&list).lines() {
+                if stage
+                    .read(name)?
+                    .is_some_and(|bytes| !is_expected(name, &bytes))
+                {
+                    return Err(StoreError::Exists { path });
+                }
             }
             self.put_in_place(&stage, &mut Vec::new())?;
         }

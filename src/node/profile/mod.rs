@@ -242,7 +242,8 @@ pub enum CredentialAt {
 pub struct Create {
     /// A template in `templates/`: `server`, `client` or `peer`.
     pub template: String,
-    /// The common name, with placeholders as in sources.
+    /// The common name, with placeholders as in sources. Without one, the old certificate or the operator gives it.
+    #[serde(default)]
     pub cn: String,
     /// Organizations, which are groups in Kubernetes.
     #[serde(default)]

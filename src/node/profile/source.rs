@@ -328,7 +328,8 @@ pub fn is_subject(subject: &Name, id: &str, profile: &Profile, facts: &Facts) ->
         let create = &rule.create;
         let user = all(&create.cn, profile, facts).into_iter().next();
         let mut groups = subject.organizations().into_iter();
-        user.map(|user| user.value) == subject.common_name()
+        !create.cn.is_empty()
+            && user.map(|user| user.value) == subject.common_name()
             && groups.all(|group| create.o.contains(&group) || create.formerly.contains(&group))
     })
 }

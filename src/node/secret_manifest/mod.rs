@@ -13,7 +13,10 @@ use zeroize::Zeroizing;
 use crate::node::yaml::splice;
 use crate::node::yaml::{self, Kind, Node, YamlError};
 use crate::pki::digest::hex;
-use crate::pki::name::printable;
+use crate::pki::name::{printable, word};
+
+/// How many values, labels or annotations a Secret may have. Real ones have some dozens.
+const MOST_ENTRIES: usize = 500;
 
 /// A file of manifests. Has no `Debug`, because the text contains keys.
 pub struct Manifest {
@@ -36,6 +39,8 @@ pub struct Secret {
 pub enum ManifestError {
     #[error("has broken base64 in {key} of Secret {secret}")]
     Base64 { secret: String, key: String },
+    #[error("has more than {MOST_ENTRIES} values, labels or annotations in Secret {0}")]
+    Crowded(String),
     #[error("begins a new document in line {0}; it must have only one")]
     Documents(usize),
     /// The value is written in a form that cannot be changed in place.
@@ -74,12 +79,17 @@ impl Manifest {
         {
             return Err(ManifestError::Documents(at + 1));
         }
-        let root = yaml::parse(text)?;
-        if !means_the_same_without_version(&root, text) {
+        let manifest = Self {
+            root: yaml::parse(text)?,
+            text: Zeroizing::new(text.to_owned()),
+        };
+        if let Some(node) = manifest.nodes().find(|node| is_crowded(node)) {
+            let name = metadata(node, "name").unwrap_or_default();
+            return Err(ManifestError::Crowded(word(name)));
+        }
+        if !means_the_same_without_version(&manifest.root, text) {
             return Err(ManifestError::Version);
         }
-        let text = Zeroizing::new(text.to_owned());
-        let manifest = Self { text, root };
         // These names become parts of paths and of commands.
         for secret in manifest.secrets() {
             let names = [&secret.name, &secret.namespace].into_iter();
@@ -201,6 +211,13 @@ impl Manifest {
         self.nodes()
             .find(|node| metadata(node, "name") == Some(secret))
     }
+}
+
+/// Each value counts as a file, and is looked up among the others.
+fn is_crowded(secret: &Node) -> bool {
+    let metadata = secret.entry("metadata").map(|(_, all)| entries(all));
+    let mut parts = entries(secret).iter().chain(metadata.unwrap_or_default());
+    parts.any(|(_, part)| entries(part).len() > MOST_ENTRIES)
 }
 
 /// Whether the text stays the same but for the versions if these lines are deleted, as the manual says after a rollback.

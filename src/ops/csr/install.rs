@@ -75,6 +75,12 @@ pub fn answers(
     for id in &ids {
         // A prepared stick can have any number of files.
         if refusals.len() >= MOST_REFUSALS {
+            let why = format!("{id}.crt and the files after it were not read");
+            refusals.push(refusal(
+                id,
+                &why,
+                "remove the refused files from the folder",
+            ));
             break;
         }
         match given(files, id, (&pending, &history), &inventory) {
@@ -373,7 +379,8 @@ fn refusal(id: &str, text: &str, hint: &str) -> Finding {
         code: Code::Answer,
         severity: Severity::Critical,
         subject: id.to_owned(),
-        text: text.to_owned(),
+        // A forged certificate can have a name of any length.
+        text: format!("{text:.1000}"),
         remedy: hint.to_owned().into(),
     }
 }

@@ -279,7 +279,9 @@ fn is_user(create: &Create, node: Asker, name: &str) -> bool {
     }
     let colons = |text: &str| text.matches(':').count();
     let own_colons: usize = pattern.iter().map(|part| colons(part)).sum();
-    has_parts(pattern.iter().map(String::as_str), name) && colons(name) == own_colons
+    !name.is_empty()
+        && has_parts(pattern.iter().map(String::as_str), name)
+        && colons(name) == own_colons
 }
 
 fn is_group(create: &Create, name: &str) -> bool {
@@ -399,7 +401,12 @@ mod tests {
     #[test]
     fn a_tenant_gets_no_login_of_another_one() {
         let kamaji = builtin::load(builtin::text("kamaji").unwrap()).unwrap();
-        let create = &kamaji.credential["apiserver-etcd-client"].create;
+        let store = &kamaji.credential["apiserver-etcd-client"].create;
+        assert!(!is_user(store, Asker::Known("t1"), "t1"));
+        let create = &Create {
+            cn: "{fact:tenant}".to_owned(),
+            ..store.clone()
+        };
         for (node, name, is_right) in [
             (Asker::Known("t1"), "t1", true),
             (Asker::Known("t1"), "t2", false),

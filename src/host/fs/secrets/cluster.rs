@@ -5,6 +5,8 @@ use zeroize::Zeroizing;
 
 use crate::host::kube::{Kube, KubeError, segment};
 
+type Json = Zeroizing<Vec<u8>>;
+
 /// The Secrets of one tenant.
 pub struct Cluster {
     pub kube: Kube,
@@ -14,8 +16,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The manifest of each Secret, as JSON.
-    pub(super) fn read(&self) -> Result<Vec<Zeroizing<Vec<u8>>>, KubeError> {
+    /// The name of each Secret, and its manifest as JSON.
+    pub(super) fn read(&self) -> Result<Vec<(String, Json)>, KubeError> {
         let (label, name) = &self.tenant;
         let wanted = match name {
             Some(name) => format!("%3D{}", segment(name)?),
@@ -28,31 +30,28 @@ impl Cluster {
             // The items of a list do not say what they are.
             item["apiVersion"] = "v1".into();
             item["kind"] = "Secret".into();
-            text(&item)
+            let name = item["metadata"]["name"].as_str().unwrap_or_default();
+            (name.to_owned(), text(item))
         });
         Ok(manifests.collect())
     }
 
     /// Replaces a Secret, and returns its new manifest; `None` if somebody changed or deleted it since it was read.
-    pub(super) fn write(
-        &self,
-        name: &str,
-        manifest: &[u8],
-    ) -> Result<Option<Zeroizing<Vec<u8>>>, KubeError> {
+    pub(super) fn write(&self, name: &str, manifest: &[u8]) -> Result<Option<Json>, KubeError> {
         let path = format!("{}/{}", self.path()?, segment(name)?);
         let object = serde_json::from_slice(manifest).map_err(|_| KubeError::Malformed {
             path: path.clone(),
             why: "its manifest is not JSON",
         })?;
         match self.kube.replace(&path, &object) {
-            Ok(stored) => Ok(Some(text(&stored))),
+            Ok(stored) => Ok(Some(text(stored))),
             Err(error) if matches!(error.code(), Some(404 | 409)) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
     /// Gives these Secrets an annotation without a value, or removes it. Returns the names of those that it changed: one that somebody
-    /// else changes meanwhile is left alone.
+    /// else changes meanwhile, or whose annotations are full, is left alone.
     pub(super) fn annotate(
         &self,
         names: &[String],
@@ -60,20 +59,21 @@ impl Cluster {
         is_wanted: bool,
     ) -> Result<Vec<String>, KubeError> {
         let mut changed = Vec::new();
-        for manifest in self.read()? {
-            let mut object: Value = serde_json::from_slice(&manifest).unwrap_or_default();
-            let name = object["metadata"]["name"].as_str().unwrap_or_default();
-            let Some(name) = names.iter().find(|known| *known == name) else {
+        for (name, manifest) in self.read()? {
+            if !names.contains(&name) {
                 continue;
-            };
+            }
+            let mut object: Value = serde_json::from_slice(&manifest).unwrap_or_default();
             let annotations = &mut object["metadata"]["annotations"];
             if is_wanted {
                 annotations[annotation] = "".into();
             } else if let Some(annotations) = annotations.as_object_mut() {
                 annotations.remove(annotation);
             }
-            if self.write(name, &text(&object))?.is_some() {
-                changed.push(name.clone());
+            match self.write(&name, &text(object)) {
+                Ok(Some(_)) => changed.push(name),
+                Err(error) if !is_invalid(&error) => return Err(error),
+                Ok(None) | Err(_) => {},
             }
         }
         Ok(changed)
@@ -81,11 +81,9 @@ impl Cluster {
 
     /// The names of the Secrets whose annotation has a value.
     pub(super) fn with_value(&self, annotation: &str) -> Result<Vec<String>, KubeError> {
-        let name = |manifest: Zeroizing<Vec<u8>>| {
+        let name = |(name, manifest): (String, Json)| {
             let object: Value = serde_json::from_slice(&manifest).ok()?;
-            let metadata = &object["metadata"];
-            let value = metadata["annotations"][annotation].as_str()?;
-            let name = metadata["name"].as_str()?.to_owned();
+            let value = object["metadata"]["annotations"][annotation].as_str()?;
             (!value.is_empty()).then_some(name)
         };
         Ok(self.read()?.into_iter().filter_map(name).collect())
@@ -97,8 +95,17 @@ impl Cluster {
     }
 }
 
+/// Whether the API server refused the object itself, and not who sent it.
+pub(super) fn is_invalid(error: &KubeError) -> bool {
+    matches!(error.code(), Some(413 | 422))
+}
+
 /// Escapes what JSON allows in a string but YAML reads as the end of a line or refuses. Whoever can annotate a Secret can put it there.
-fn text(object: &Value) -> Zeroizing<Vec<u8>> {
+fn text(mut object: Value) -> Json {
+    // He can also nest these deeper than YAML is read. The API server keeps them if a new version has none.
+    if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.remove("managedFields");
+    }
     let plain = Zeroizing::new(object.to_string());
     let is_odd = |c: char| {
         c.is_control()
@@ -137,7 +144,10 @@ mod tests {
         ] {
             let metadata = serde_json::json!({ "name": "a", "annotations": { "note": note } });
             let object = serde_json::json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {} });
-            let text = text(&object);
+            let mut sent = object.clone();
+            let nest = |inner, _| serde_json::json!({ "f:a": inner });
+            sent["metadata"]["managedFields"] = (0..70).fold(Value::Null, nest);
+            let text = text(sent);
             assert_eq!(serde_json::from_slice::<Value>(&text).unwrap(), object);
             assert!(Manifest::parse(&text).is_ok(), "{note:?}");
         }

@@ -383,9 +383,9 @@ impl Disk {
             };
             let now = self.read_value(&change.at)?.map(|(version, _)| version);
             swap::compare(&now, &change.at, &change.expect)?;
-            let at = self
-                .find(&change.at)?
-                .ok_or_else(|| refused("is in a Secret that is missing, or has lost its label"))?;
+            let at = self.find(&change.at)?.ok_or_else(|| StoreError::NoSecret {
+                path: change.at.path().to_path_buf(),
+            })?;
             new.push(match &change.new {
                 None => (at.key, None),
                 Some(Blob::File(bytes)) => (at.key, Some(bytes.as_slice())),
@@ -432,6 +432,10 @@ impl Disk {
                 // The answer may be lost although the Secret was replaced.
                 self.refresh()?;
                 return Err(match stored {
+                    Err(error) if cluster::is_invalid(&error) => StoreError::FixedSecret {
+                        name: found.secret.to_owned(),
+                        source: Box::new(error),
+                    },
                     Err(error) => failed(error),
                     Ok(_) => StoreError::Changed {
                         path: found.path.to_path_buf(),
@@ -472,12 +476,10 @@ fn read(cluster: &Cluster) -> Result<Parsed, StoreError> {
     let manifests = cluster.read();
     let manifests = manifests.map_err(failed)?;
     let mut all = Parsed::new();
-    for text in manifests {
-        let (digest, manifest) = parse(Path::new("/"), &text)?;
-        for secret in manifest.secrets() {
-            let path = Path::new("/").join(secret.name);
-            all.insert(path, (digest, Arc::clone(&manifest)));
-        }
+    for (name, text) in manifests {
+        let path = Path::new("/").join(name);
+        let parsed = parse(&path, &text)?;
+        all.insert(path, parsed);
     }
     Ok(all)
 }
