@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 use crate::diagnose::defect::{self, RenewBefore};
-use crate::host::fs::{Disk, Readers, StoreError, absolute, complete_together};
+use crate::host::fs::{Disk, Readers, RunDir, StoreError, absolute, complete_together};
 use crate::node::inventory::AuthorityState;
 use crate::node::location::{Blob, Kind, Observed, Place};
 use crate::node::profile::source;
@@ -71,10 +71,10 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
                 CaError::Half(Box::new(error))
             }
         };
-        let is_left = |name: &str, text: &[u8]| {
+        let is_left = |stage: &RunDir, name: &str| {
             let mut cas = inventory.authorities.iter();
             cas.any(|ca| {
-                ca.cert_path.parent() == authority.cert_path.parent() && is_renewal(ca, name, text)
+                ca.cert_path.parent() == authority.cert_path.parent() && is_renewal(ca, stage, name)
             })
         };
         complete_together(cert.parent().unwrap_or(cert), is_left)
@@ -99,20 +99,29 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
 }
 
 /// Whether an interrupted call may have left a file. Any other came hidden in a copy, where the operator has not seen it.
-fn is_renewal(ca: &AuthorityState, name: &str, text: &[u8]) -> bool {
+fn is_renewal(ca: &AuthorityState, stage: &RunDir, name: &str) -> bool {
+    let is_key = ca.key_path.ends_with(name);
+    if !is_key && !ca.cert_path.ends_with(name) {
+        return false;
+    }
+    let text = match stage.read(name) {
+        Ok(Some(text)) => text,
+        // It is in its place already.
+        Ok(None) => return true,
+        Err(_) => return false,
+    };
     let Some(old @ [first, ..]) = ca.chain.present().map(Vec::as_slice) else {
         return false;
     };
-    if ca.key_path.ends_with(name) {
-        let key = PrivateKey::from_pem(text).ok();
+    if is_key {
+        let key = PrivateKey::from_pem(&text).ok();
         let signer = key.and_then(|key| Signer::load(&key).ok());
         return signer.is_some_and(|signer| signer.public_bits() == first.public_bits());
     }
-    let certs = Cert::all_from_plain_pem(text).unwrap_or_default();
-    ca.cert_path.ends_with(name)
-        && certs.split_first().is_some_and(|(new, rest)| {
-            rest == old && new.spki == first.spki && crypto::verify(new, first).is_ok()
-        })
+    let certs = Cert::all_from_plain_pem(&text).unwrap_or_default();
+    certs.split_first().is_some_and(|(new, rest)| {
+        rest == old && new.spki == first.spki && crypto::verify(new, first).is_ok()
+    })
 }
 
 /// The files beside those of the CAs. The server takes `service.key` from there, which signs tokens.

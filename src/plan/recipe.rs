@@ -539,7 +539,9 @@ fn unknown_user(credential: &CredentialState, rule: &Credential) -> Finding {
     let groups = rule.create.o.iter().map(|group| json!({ "O": group }));
     let template = json!({ "CN": "USER", "names": groups.collect::<Vec<_>>() });
     let id = &credential.id;
-    let hint = format!("write {template} into a file, then: --template {id}=FILE");
+    let hint = format!(
+        "write {template} into a file, then: rescue-kit csr generate --out DIR --only {id} --template {id}=FILE"
+    );
     skippable(refusal(credential, why, &hint))
 }
 

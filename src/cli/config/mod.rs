@@ -433,7 +433,9 @@ pub fn instructions(path: &Path) -> Result<Vec<u8>, Failure> {
         let is_blank = |c: char| c == '\t' || c.is_whitespace() && !c.is_control();
         line.contains(|c| is_unsafe(c) && !is_blank(c) || c == char::REPLACEMENT_CHARACTER)
     };
-    let Some(index) = String::from_utf8_lossy(&bytes).lines().position(hides) else {
+    // Editors on Windows begin a file with a byte order mark.
+    let shown = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+    let Some(index) = String::from_utf8_lossy(shown).lines().position(hides) else {
         return Ok(bytes);
     };
     let text = format!(

@@ -14,7 +14,7 @@ use crate::cli::args::{Arguments, Command, Csr, Keeping, Restarts, Selection, Si
 use crate::cli::config;
 use crate::cli::context::Context;
 use crate::cli::error::Failure;
-use crate::cli::execution::{ask, declined, nothing};
+use crate::cli::execution::{ask, declined, nothing, target_flags};
 use crate::cli::exit::Exit;
 use crate::cli::run;
 use crate::cli::terminal::{stderr, stdout};
@@ -185,7 +185,11 @@ fn show_made(
         "rescue-kit csr sign {out} --profile {layout}{node} --ca-cert ca.crt --ca-key ca.key --sha256={digest}"
     );
     stdout(&command(2, &sign));
-    stdout(&format!("  rescue-kit csr install {out}\n"));
+    let target = target_flags(context.global);
+    stdout(&command(
+        2,
+        &format!("rescue-kit{target} csr install {out}"),
+    ));
     stdout("Sign only if this is the layout and the node that you expect.\n");
 }
 

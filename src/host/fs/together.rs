@@ -1,5 +1,6 @@
 //! Writes several new files of which, after an error or a crash, either all are there or none.
 
+use std::collections::BTreeSet;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
@@ -60,7 +61,7 @@ pub fn write_together(
             });
         }
         to.dir
-            .complete(|left, _| files.iter().any(|(name, _)| *name == left))?;
+            .complete(|_, left| files.iter().any(|(name, _)| *name == left))?;
         for (name, _) in files {
             if to.dir.exists(name)? {
                 let path = to.dir.path().join(name);
@@ -76,11 +77,11 @@ pub fn write_together(
     written
 }
 
-/// Ends what an interrupted [`write_together`] left in a directory of this host: completes it, or removes it. Refuses a file
-/// whose name and content are not expected.
+/// Ends what an interrupted [`write_together`] left in a directory of this host: completes it, or removes it. Refuses other
+/// files than the expected ones, which `is_expected` gets with the directory that hides them.
 pub fn complete_together(
     directory: &Path,
-    is_expected: impl Fn(&str, &[u8]) -> bool,
+    is_expected: impl Fn(&RunDir, &str) -> bool,
 ) -> Result<(), StoreError> {
     if directory.is_dir() {
         RunDir::on_host(directory)?.complete(is_expected)?;
@@ -163,7 +164,7 @@ impl RunDir {
 
     /// Ends what an interrupted call left. Where others can make files, it may be something else that was given this name, such as a
     /// private directory of root's, so it is refused. So are files that the caller does not expect: they may have come hidden in a copy.
-    fn complete(&self, is_expected: impl Fn(&str, &[u8]) -> bool) -> Result<(), StoreError> {
+    fn complete(&self, is_expected: impl Fn(&Self, &str) -> bool) -> Result<(), StoreError> {
         let path = self.path().join(STAGE);
         let own = self.open_directory("").map_err(failed!(Open, path))?;
         let stat = rustix::fs::fstat(&own).map_err(failed!(Open, path))?;
@@ -176,13 +177,10 @@ impl RunDir {
         }
         if let Some(stage) = self.inside(STAGE)? {
             let list = stage.read(LIST)?.unwrap_or_default();
-            for name in String::from_utf8_lossy(&list).lines() {
-                if stage
-                    .read(name)?
-                    .is_some_and(|bytes| !is_expected(name, &bytes))
-                {
-                    return Err(StoreError::Exists { path });
-                }
+            let (list, mut seen) = (String::from_utf8_lossy(&list), BTreeSet::new());
+            let is_right = |name| seen.insert(name) && is_expected(&stage, name);
+            if !list.lines().all(is_right) {
+                return Err(StoreError::Exists { path });
             }
             self.put_in_place(&stage, &mut Vec::new())?;
         }
@@ -256,6 +254,17 @@ mod tests {
         let written = write_together(place.path(), &new, Readers::Owner);
         assert!(matches!(written, Err(StoreError::Exists { path }) if path == at("ca.crt")));
         assert_eq!(fs::read(at("ca.crt")).unwrap(), b"theirs");
+    }
+
+    #[test]
+    fn a_list_that_repeats_a_name_is_refused_at_once() {
+        let place = tempfile::tempdir().unwrap();
+        fs::create_dir(place.path().join(STAGE)).unwrap();
+        fs::write(place.path().join(STAGE).join(LIST), "a\n".repeat(1000)).unwrap();
+        let asked = std::cell::Cell::new(0);
+        let done = complete_together(place.path(), |_, _| asked.replace(asked.get() + 1) < 1000);
+        assert!(matches!(done, Err(StoreError::Exists { .. })));
+        assert_eq!(asked.get(), 1);
     }
 
     #[test]

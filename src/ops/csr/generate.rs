@@ -128,7 +128,7 @@ pub fn generate(
     refuse_state_elsewhere(target)?;
     let out = out.map(absolute);
     if let Some(out) = &out {
-        complete_together(out, |name, _| {
+        complete_together(out, |_, name| {
             name.strip_suffix(".csr").is_some() || name == MANIFEST
         })?;
         // A request that was there before would pass for one of this node.
