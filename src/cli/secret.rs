@@ -118,7 +118,7 @@ pub(super) fn own(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, 
         let hint = "others may know this secret; keep a new one in your own directory, or carry it encrypted and name: <(age -d FILE)";
         Failure::new(failure.ending.exit, failure.text, hint)
     })?;
-    let bytes = Zeroizing::new(config::unchangeable(path, LIMIT as u64)?);
+    let bytes = Zeroizing::new(config::read_checked(path, LIMIT as u64)?);
     let mut known = context.secrets.borrow_mut();
     Ok(known.entry(path.to_path_buf()).or_insert(bytes).clone())
 }

@@ -347,7 +347,7 @@ fn vouched(
     }
 }
 
-/// Whether a Secret that a control plane need not have does not show that it had this credential. Whoever added that Secret, or can read
+/// Whether an optional Secret lacks proof that it had this credential. Whoever added that Secret, or can read
 /// it, would get the rights that the layout gives to it.
 pub(super) fn gives_new_rights(credential: &CredentialState, inventory: &Inventory) -> bool {
     let is_renewal = credential.anchor.is_some()

@@ -1099,29 +1099,32 @@ fn leftovers_on_a_stick_delay_no_copy() {
     with_stick("ext4", script);
 }
 
+/// Mounts a stick over `place` while strace stops a command there. Asserts that the command fails and writes no file; returns its errors.
+fn with_late_mount(stop: &str, command: &str) -> String {
+    let script = format!(
+        r#"mkdir place
+        user='|grep -q "stopped by"; mount --bind stick place; kill -CONT "$(cat pid)"; cat >/dev/null'
+        strace -o "$user" {stop}:signal=STOP:when=1 sh -c 'echo $$ >pid; exec "$0" {command}' "$binary" && exit 1
+        [ -z "$(find stick/ -type f)" ]"#
+    );
+    with_stick("ext4", &script).stderr
+}
+
 #[test]
 fn a_disk_that_is_mounted_after_the_check_gets_no_plain_copy() {
-    let script = r#"mkdir place
-        user='|grep -q "stopped by"; mount --bind stick place; kill -CONT "$(cat pid)"; cat >/dev/null'
-        strace -o "$user" -e trace=fsync -e inject=fsync:signal=STOP:when=1 \
-            sh -c 'echo $$ >pid; exec "$0" run --all --yes --backup-to place' "$binary" && exit 1
-        [ -z "$(find stick/ -type f)" ]"#;
-    let said = with_stick("ext4", script).stderr;
+    let stop = "-e trace=fsync -e inject=fsync";
+    let said = with_late_mount(stop, "run --all --yes --backup-to place");
     assert!(said.contains("other users"), "{said}");
 }
 
 #[test]
 fn a_disk_that_is_mounted_after_the_check_gets_no_new_key() {
-    let script = r#"mkdir place
-        user='|grep -q "stopped by"; mount --bind stick place; kill -CONT "$(cat pid)"; cat >/dev/null'
-        strace -o "$user" -P "$pki/ca.crt" -e trace=read -e inject=read:signal=STOP:when=1 \
-            sh -c 'echo $$ >pid; exec "$0" ca rotate begin --out place --yes' "$binary" && exit 1
-        [ -z "$(find stick/ -type f)" ]"#;
-    let said = with_stick("ext4", script).stderr;
+    let stop = r#"-P "$pki/ca.crt" -e trace=read -e inject=read"#;
+    let said = with_late_mount(stop, "ca rotate begin --out place --yes");
     assert!(said.contains("private key"), "{said}");
 }
 
-/// A damaged stick can keep a run busy for hours before its first step. Here the program is at the same place when the signals arrive.
+/// A damaged stick can keep a run busy for a long time before its first step. Here the program is at the same place when the signals arrive.
 #[test]
 fn a_second_signal_ends_a_run_until_its_first_step() {
     let script = r#"signals() {

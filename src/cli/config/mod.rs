@@ -389,7 +389,11 @@ pub fn bounded(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
 /// As [`bounded`], for a file that no other user can change.
 pub fn unchangeable(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
     refuse_changeable(path)?;
-    // A link can lead to another file by now.
+    read_checked(path, limit)
+}
+
+/// Reads a file that has passed [`refuse_changeable`], and checks its owner: a link can lead to another file by now.
+pub fn read_checked(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
     match with_owner(path, limit)? {
         (bytes, true) => Ok(bytes),
         (_, false) => Err(unusable(path, OF_ANOTHER)),

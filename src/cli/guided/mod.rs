@@ -223,7 +223,9 @@ impl<'a> Visit<'a> {
         let _lock = self.target.lock()?;
         rescue::refuse_unfinished(&self.target)?;
         if run::controller_answers(&self.target, inventory, &plan)? {
-            stderr("if it keeps answering without renewing, use the command without questions\n");
+            stderr(
+                "if the Secrets are still due, quit and type the `rescue-kit run` command above\n",
+            );
             return Ok(Step::Again);
         }
         match execution::execute(

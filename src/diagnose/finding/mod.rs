@@ -407,7 +407,7 @@ fn authority_findings(
     let last_resort = || match leave_out() {
         // Whoever has put a wrong key there would get the true one.
         Remedy::Nothing if !authority.may_get_key(inventory) => {
-            "find out who changed it, and take that right away before you put its key back".into()
+            "find out who changed it, and withdraw their access before you put its key back".into()
         },
         Remedy::Nothing => "take its files from a backup: rescue-kit backup list".into(),
         remedy => remedy,

@@ -102,7 +102,7 @@ pub(super) fn is_invalid(error: &KubeError) -> bool {
 
 /// Escapes what JSON allows in a string but YAML reads as the end of a line or refuses. Whoever can annotate a Secret can put it there.
 fn text(mut object: Value) -> Json {
-    // He can also nest these deeper than YAML is read. The API server keeps them if a new version has none.
+    // The writer of a Secret can nest its `managedFields` deeper than YAML is read. The API server keeps them if a new version has none.
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("managedFields");
     }
