@@ -264,13 +264,23 @@ fn audit_verify_rejects_added_and_missing_files() {
 fn audit_verify_rejects_a_truncated_or_damaged_tarball() {
     let node = cases::rescued("p256");
     let good = fs::read(node.tarball()).unwrap();
-    for (at, claim) in [
-        (good.len() / 2, "a byte in the middle"),
-        (good.len() - 6, "its checksum"),
-    ] {
+    let flipped = |at: usize| {
         let mut bad = good.clone();
         bad[at] ^= 1;
-        assert_eq!(node.verdict(&bad).code, 3, "{claim}");
+        bad
+    };
+    // Some bits only choose between equal earlier texts, and the content stays the same.
+    let is_damaged = |at: &usize| {
+        let bytes = flipped(*at);
+        let mut content = flate2::read::GzDecoder::new(bytes.as_slice());
+        std::io::copy(&mut content, &mut std::io::sink()).is_err()
+    };
+    let middle = (good.len() / 2..good.len()).find(is_damaged).unwrap();
+    for (at, claim) in [
+        (middle, "a byte in the middle"),
+        (good.len() - 6, "its checksum"),
+    ] {
+        assert_eq!(node.verdict(&flipped(at)).code, 3, "{claim}");
     }
     assert_eq!(node.verdict(&good[..good.len() / 2]).code, 3, "cut");
     assert_eq!(node.verdict(b"").code, 3, "empty");
