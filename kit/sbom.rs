@@ -38,12 +38,12 @@ pub(crate) fn of_this_build() -> io::Result<(String, String)> {
     Ok((format!("{list:#}\n"), licences(&crates)))
 }
 
-/// What cargo says about all packages of the target.
+/// What cargo says about all packages of the target. It downloads those that only tests need, which a first build has not.
 fn metadata() -> io::Result<Value> {
     let variable = |name: &str| env::var(name).map_err(io::Error::other);
     let target = variable("TARGET")?;
     let output = Command::new(variable("CARGO")?)
-        .args(["metadata", "--format-version=1", "--locked", "--offline"])
+        .args(["metadata", "--format-version=1", "--locked"])
         .args(["--filter-platform", &target])
         .output()?;
     if !output.status.success() {
