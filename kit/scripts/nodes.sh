@@ -53,16 +53,14 @@ shown() {
 	return "$(cat "$shown")"
 }
 
-# As a service, the run does not end with the connection.
+# In a unit of its own, the run does not end with the login session. A scope needs no system bus, which any user can fill.
 rescue='program=$1 operator=$2 ticket=$3
 shift 3
 service() { "$@"; }
 if [ -d /run/systemd/system ]; then
-	while systemctl is-active --quiet rescue-kit.service; do sleep 1; done
-	service() {
-		systemd-run --quiet --collect --wait --pipe --unit=rescue-kit.service \
-			"--setenv=RESCUE_KIT_OPERATOR=$RESCUE_KIT_OPERATOR" "--setenv=RESCUE_KIT_TICKET=$RESCUE_KIT_TICKET" "$@"
-	}
+	await() { while systemctl is-active rescue-kit.service rescue-kit.scope | grep -q ^activ; do sleep 1; done; }
+	service() { await && systemd-run --quiet --collect --scope --unit=rescue-kit.scope "$@"; }
+	await
 fi
 export "RESCUE_KIT_OPERATOR=$operator" "RESCUE_KIT_TICKET=$ticket"
 if "$program" runs list | grep -q " unfinished "; then

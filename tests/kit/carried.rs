@@ -7,7 +7,7 @@ use std::process::Command;
 use super::Bench;
 use crate::harness::{Node, other, run};
 
-/// Stand-ins for ssh and systemd, which run the command here.
+/// Stand-ins for ssh and systemd, which run the command here. With `--wait` or `--pipe`, systemd-run needs the system bus.
 const PROGRAMS: [(&str, &str); 3] = [
     (
         "ssh",
@@ -17,7 +17,7 @@ const PROGRAMS: [(&str, &str); 3] = [
     ("systemctl", "exit 3"),
     (
         "systemd-run",
-        r#"while case $1 in --setenv=*) export "${1#*=}" ;; --*) ;; *) false ;; esac; do shift; done; exec "$@""#,
+        r#"while case $1 in --wait | --pipe) exit 1 ;; --*) ;; *) false ;; esac; do shift; done; exec "$@""#,
     ),
 ];
 

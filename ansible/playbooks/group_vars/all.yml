@@ -22,7 +22,7 @@ rescue_kit_cas: >-
   {%- set found = namespace(files={}) -%}
   {%- for host in groups.control_planes if hostvars[host].rescue_kit_exported.files is defined -%}
   {%- set files = hostvars[host].rescue_kit_exported.files | dict2items -%}
-  {%- set names = 'etcd-' if host in rescue_kit_etcd_only else '' -%}
+  {%- set names = '(?s)etcd-[a-z-]{1,40}[.]crt(?!.)' if host in rescue_kit_etcd_only else '' -%}
   {%- set found.files = files | selectattr('key', 'match', names) | items2dict | combine(found.files) -%}
   {%- endfor -%}
   {{ found.files }}

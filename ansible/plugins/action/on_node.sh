@@ -13,13 +13,15 @@ trap 'cd / && rm -rf "$here"' EXIT
 # Some shells skip that if a signal ends them.
 trap 'exit 129' HUP INT TERM
 mkdir -p work audits
+is_running() { systemctl is-active rescue-kit.service rescue-kit.scope | grep -q '^activ'; }
 
 if [ "$how" = service ] && [ -d /run/systemd/system ]; then
 	# The service of an earlier task may still run, if that lost its connection.
-	while systemctl is-active --quiet rescue-kit.service; do sleep 1; done
-	systemd-run --quiet --collect --wait --unit=rescue-kit.service /bin/sh "$here/command" "$here"
-	# Any user can forge the signal that ends systemd-run.
-	while [ ! -s status ] && systemctl is-active --quiet rescue-kit.service; do sleep 1; done
+	while is_running; do sleep 1; done
+	# Without --wait, which needs the system bus: any user can fill that. systemd-run waits for the start of a oneshot, which is its end.
+	systemd-run --quiet --collect --service-type=oneshot --unit=rescue-kit.service /bin/sh "$here/command" "$here"
+	# It loses its connection if systemd restarts.
+	while [ ! -s status ] && is_running; do sleep 1; done
 else
 	/bin/sh ./command "$here"
 fi </dev/null >start 2>&1
