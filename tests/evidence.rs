@@ -34,6 +34,21 @@ fn every_command_in_verify_txt_succeeds_on_a_new_audit() {
 }
 
 #[test]
+fn an_audit_has_only_the_flags_that_name_files() {
+    let node = Node::real("p256", "expired");
+    let manifest = "etc/kubernetes/manifests/etcd.yaml";
+    let text = String::from_utf8(node.read(manifest)).unwrap();
+    node.write(
+        manifest,
+        text.replace("    - etcd\n", "    - etcd\n    - --any=swordfish\n"),
+    );
+    node.run(&["run", "--yes"]).exits(0);
+    let audit = Unpacked::of(&node);
+    other("grep", &["-r", "swordfish", "."], &audit.dir).exits(1);
+    other("grep", &["flag:etcd:cert-file", "before.json"], &audit.dir).exits(0);
+}
+
+#[test]
 fn no_command_in_verify_txt_prints_the_escape_sequence_of_a_listed_name() {
     let audit = Unpacked::of(&cases::rescued("p256"));
     let forge = r#"name=$(printf './--\033[8m'); touch "$name"
@@ -75,6 +90,15 @@ fn verify_txt_shows_added_files_and_links() {
     assert_eq!(ran.stdout + &ran.stderr, "NOT A FILE\n");
 }
 
+#[test]
+fn verify_txt_notices_a_second_signer_and_text_behind_the_signature() {
+    for file in ["allowed_signers", "SHA256SUMS.sshsig"] {
+        let audit = Unpacked::of(&cases::rescued("p256"));
+        audit.shell(&format!("echo '# more' >>{file}")).exits(0);
+        audit.shell(&audit.commands()[4]).exits(1);
+    }
+}
+
 /// The forger signs a changed audit with his own keys, and also puts the true signer's key into `allowed_signers`.
 #[test]
 fn no_command_in_verify_txt_shows_the_true_signer_for_a_forgery() {
@@ -101,7 +125,8 @@ fn no_command_in_verify_txt_shows_the_true_signer_for_a_forgery() {
         let read = format!("forged=$(cat {keys}/forged); true=$(cat {keys}/true)");
         let write = format!("{read}; printf {line} > allowed_signers");
         audit.shell(&write).exits(0);
-        for command in &commands[1..6] {
+        audit.shell(&commands[4]).exits(1);
+        for command in [1, 2, 3, 5].map(|step| &commands[step]) {
             let ran = audit.shell(command).exits(0);
             assert!(!ran.stdout.contains(signer), "{command}: {}", ran.stdout);
         }

@@ -358,6 +358,13 @@ fn the_guided_rescue_does_not_begin_as_a_check() {
 }
 
 #[test]
+fn a_wrong_variable_is_reported_before_the_first_question() {
+    let node = Node::real("p256", "expired");
+    let mut terminal = guide_with(&node, CONSOLE, &[("RESCUE_KIT_BACKUP_TO", "")]);
+    assert_eq!(terminal.exit(), 2);
+}
+
+#[test]
 fn a_short_passphrase_is_refused() {
     let node = Node::real("p256", "expired");
     let root = node.root.to_str().unwrap();

@@ -216,6 +216,11 @@ fn k3s_renews_its_certificates_itself_and_takes_cas_from_a_directory() {
         .exits(5)
         .says("service.key can be changed by user 1000");
     fs::remove_file(&planted).unwrap();
+    fs::create_dir(format!("{out}/cred")).unwrap();
+    fs::write(format!("{out}/cred/passwd"), "").unwrap();
+    node.run(&["ca", "stage", "--out", &out])
+        .exits(0)
+        .prints("cred/passwd");
     let broken = format!("{out}/tls/server-ca.key");
     fs::copy(format!("{out}/tls/client-ca.key"), &broken).unwrap();
     node.run(&["ca", "stage", "--out", &out])

@@ -1213,3 +1213,81 @@ fn a_ca_in_one_kubeconfig_does_not_make_the_operator_end_a_rotation() {
         .exits(0)
         .prints("the last phase of the rotation removes it");
 }
+
+/// Kamaji has no rotation whose last phase would remove it.
+#[test]
+fn a_run_takes_a_second_ca_out_of_a_kubeconfig_of_kamaji() {
+    let node = exported("kamaji", "expired");
+    let run = ["run", "--yes", "--key-algorithm", "ecdsa-p256"];
+    node.run(&run).exits(0);
+    let files = unpacked(&node.root);
+    let read = |name: &str| fs::read(files.path().join(name)).unwrap();
+    let own = read("tenant-ca/ca.crt");
+    let more = STANDARD.encode([&own[..], &read("etcd-certs/ca.crt")].concat());
+    let value = "tenant-scheduler-kubeconfig/scheduler.conf";
+    edit_value(&node, value, |text| {
+        text.replace(&STANDARD.encode(&own), &more)
+    });
+    node.run(&["inspect"]).prints("too, which is not");
+    node.run(&run).exits(0);
+    assert!(fs::read(unpacked(&node.root).path().join(value)).unwrap() == read(value));
+}
+
+#[test]
+fn a_certificate_that_no_ca_signed_says_nothing_about_the_clock() {
+    let node = exported("kamaji", "expired");
+    let files = unpacked(&node.root);
+    let make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout k -out ca -subj /CN=his; \
+        openssl req -new -key k -subj /CN=his -out r; touch index; echo 01 >serial; \
+        printf '[ca]\\ndefault_ca=c\\n[c]\\ndatabase=index\\nserial=serial\\npolicy=p\\n[p]\\nCN=supplied\\n' >cnf; \
+        openssl ca -batch -notext -config cnf -cert ca -keyfile k -in r -outdir . -md sha256 -startdate 490101000000Z -enddate 490201000000Z";
+    let cert = other("sh", &["-ec", make], files.path()).exits(0).stdout;
+    let value = "tenant-api-server-certificate/apiserver.crt";
+    edit_value(&node, value, |_| cert.clone());
+    node.run(&["run", "--yes", "--key-algorithm", "ecdsa-p256"])
+        .exits(0);
+}
+
+#[test]
+fn a_secret_named_etc_does_not_say_which_machine_this_is() {
+    let node = exported("kamaji", "expired");
+    let made = node.json(&["backup", "create"]);
+    let value = STANDARD.encode("0".repeat(32));
+    let secret = format!(
+        "apiVersion: v1\nkind: Secret\nmetadata:\n  name: etc\ndata:\n  machine-id: {value}\n"
+    );
+    node.write("etc.yaml", secret);
+    let backup = made["backup"]["path"].as_str().unwrap();
+    node.run(&["backup", "restore", backup, "--yes"]).exits(0);
+}
+
+#[test]
+fn the_secret_of_one_ca_does_not_make_another_sign_in_its_place() {
+    let node = exported("kamaji", "expired");
+    let ca = fs::read_to_string(unpacked(&node.root).path().join("tenant-ca/ca.crt")).unwrap();
+    let own = "tenant-front-proxy-ca-certificate/front-proxy-ca";
+    edit_value(&node, &format!("{own}.crt"), |_| ca.clone());
+    let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
+    node.write(
+        "secrets.yaml",
+        text.replace(" front-proxy-ca.key: ", " other: "),
+    );
+    node.run(&["run", "--yes", "--only", "front-proxy-client"])
+        .exits(5);
+}
+
+#[test]
+fn the_secret_for_tokens_keeps_no_key_of_another_from_being_replaced() {
+    let node = exported("kamaji", "expired");
+    let value = "tenant-api-server-certificate/apiserver.key";
+    let key = || fs::read_to_string(unpacked(&node.root).path().join(value)).unwrap();
+    let before = key();
+    let words = ["pkey", "-pubout", "-in", value];
+    let public = other("openssl", &words, unpacked(&node.root).path())
+        .exits(0)
+        .stdout;
+    edit_value(&node, "tenant-sa-certificate/sa.key", |_| before.clone());
+    edit_value(&node, "tenant-sa-certificate/sa.pub", |_| public.clone());
+    node.run(&["run", "--yes", "--only", "apiserver"]).exits(0);
+    assert!(key() != before);
+}

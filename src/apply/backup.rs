@@ -301,6 +301,8 @@ struct Collector<'a> {
     attributes: BTreeMap<String, BTreeMap<String, String>>,
     left_out: BTreeMap<String, String>,
     real: BTreeSet<PathBuf>,
+    /// The bytes of all files so far.
+    size: u64,
 }
 
 impl<'a> Collector<'a> {
@@ -315,6 +317,7 @@ impl<'a> Collector<'a> {
             attributes: BTreeMap::new(),
             left_out: BTreeMap::new(),
             real: BTreeSet::new(),
+            size: 0,
         }
     }
 
@@ -352,6 +355,15 @@ impl<'a> Collector<'a> {
             },
             Observed::Present((version, blob)) => {
                 if let Blob::File(bytes) = blob {
+                    // Sparse files need no room on the disk.
+                    self.size += version.size;
+                    if self.size > archive::MAX_TOTAL {
+                        return Err(ArchiveError::TooLarge {
+                            limit: archive::MAX_TOTAL,
+                            unit: "bytes",
+                        }
+                        .into());
+                    }
                     self.files.insert(entry_name(place), bytes);
                 }
                 self.entries.insert(place.clone(), version);

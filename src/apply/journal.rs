@@ -32,7 +32,7 @@ pub enum JournalError {
     /// A line was removed, added or changed.
     #[error("line {line} does not follow the line before")]
     Order { line: usize },
-    #[error("line {line} is damaged: {why}")]
+    #[error("line {line} is damaged: {}", crate::pki::name::json_fault(why))]
     Syntax { line: usize, why: serde_json::Error },
 }
 

@@ -111,6 +111,27 @@ pub(super) fn nothing(
     is_part: bool,
     remaining: &[Remaining],
 ) -> Exit {
+    without_run(context, target, inventory, is_part, remaining, false)
+}
+
+/// The same after a controller renewed all that was due, so that this run has nothing to undo and no audit.
+pub(super) fn done_elsewhere(
+    context: &Context,
+    target: &Target,
+    inventory: &Inventory,
+    is_part: bool,
+) -> Exit {
+    without_run(context, target, inventory, is_part, &[], true)
+}
+
+fn without_run(
+    context: &Context,
+    target: &Target,
+    inventory: &Inventory,
+    is_part: bool,
+    remaining: &[Remaining],
+    changed: bool,
+) -> Exit {
     let of_copy = || (!is_part).then(|| verify::verify(inventory));
     let seen = verify::of_running(inventory).or_else(of_copy);
     let verdict = seen.map(|seen| judge(&seen, inventory, &target.profile, None));
@@ -121,10 +142,14 @@ pub(super) fn nothing(
             next: remaining.to_vec(),
             ..Report::default()
         };
-        context.answer("run", Some(inventory), false, payload);
+        context.answer("run", Some(inventory), changed, payload);
     } else if !context.global.quiet || broken.is_some() || !remaining.is_empty() {
         let paint = &context.painter;
-        stdout("nothing to do\n");
+        stdout(if changed {
+            "nothing else to do\n"
+        } else {
+            "nothing to do\n"
+        });
         stdout(&text::remaining(remaining, inventory.scope, paint));
         if let Some(verdict) = &broken {
             stdout(&format!("\n{}", report::verdict::verdict(verdict, paint)));
@@ -135,16 +160,6 @@ pub(super) fn nothing(
     } else {
         Exit::Done
     }
-}
-
-/// Reports that a controller renewed all that was due, so that this run has nothing to undo and no audit.
-pub(super) fn done_elsewhere(context: &Context, inventory: &Inventory) -> Exit {
-    if context.json() {
-        context.answer("run", Some(inventory), true, Report::default());
-    } else if !context.global.quiet {
-        stdout("nothing else to do\n");
-    }
-    Exit::Done
 }
 
 /// Asks a yes-or-no question before a change.

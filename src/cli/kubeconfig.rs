@@ -57,7 +57,10 @@ fn refresh(context: &Context, users: &[String], calendar: &Calendar) -> Result<E
     let mut users = users.to_vec();
     // On a mounted disk, the sudo user of this machine has no home directory.
     if target.disk.is_live() {
-        users.extend(Context::sudo_user());
+        // Nor has one that only a directory service knows.
+        let accounts = target.disk.accounts()?;
+        let is_known = |user: &String| accounts.iter().any(|account| account.name == *user);
+        users.extend(Context::sudo_user().filter(is_known));
     }
     let _lock = target.lock()?;
     let mut done = refresh::refresh(&target, &users, Deed::Look)?;

@@ -57,16 +57,19 @@ pub(super) fn runs(context: &Context, command: &Runs) -> Result<Exit, Failure> {
         Runs::Prune { keep } => {
             preview::refuse(context, "`rescue-kit runs list` shows all runs")?;
             let _lock = target.lock()?;
-            let pruned = runs::prune(&target, *keep)?;
+            let result = runs::prune(&target, *keep)?;
             if csr::has_requests(&target)? {
                 csr::forget_installed(&context.target()?)?;
             }
             if context.json() {
-                let changed = !pruned.is_empty();
-                let payload = json!({ "pruned": pruned });
-                context.answer("runs", None, changed, payload);
+                context.answer("runs", None, !result.pruned.is_empty(), &result);
             } else {
-                stdout(&format!("pruned {} run(s)\n", pruned.len()));
+                stdout(&format!("pruned {} run(s)\n", result.pruned.len()));
+                for run in &result.left {
+                    stdout(&format!(
+                        "{run} keeps its keys: unfinished, unreadable or of another node\n"
+                    ));
+                }
             }
         },
     }

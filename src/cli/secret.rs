@@ -3,9 +3,10 @@
 use std::collections::btree_map::Entry;
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::path::Path;
 
-use rustix::fs::OFlags;
+use rustix::fs::{FileType, Mode, OFlags};
 use zeroize::Zeroizing;
 
 use crate::cli::args::CopyArgs;
@@ -18,6 +19,7 @@ use crate::cli::signals;
 use crate::cli::terminal::{prompt, stderr};
 use crate::host::encryption::{self, EncryptionError, Keys, Readers};
 use crate::host::fs::is_descriptor;
+use crate::host::removable::Medium;
 use crate::ops::copies::Elsewhere;
 use crate::pki::name::printable;
 use crate::report::text::labelled;
@@ -67,7 +69,7 @@ pub(super) fn read(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>,
 
 fn read_open(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let unreadable = |error: io::Error| Failure::unreadable(path, &error);
-    let mut source: Box<dyn Read> = if ["-", "/dev/stdin"].map(Path::new).contains(&path) {
+    let mut source: Box<dyn Read> = if is_stdin(path) {
         Box::new(io::stdin())
     } else if is_inherited(path) {
         Box::new(File::open(path).map_err(unreadable)?)
@@ -111,16 +113,39 @@ fn is_inherited(path: &Path) -> bool {
 /// Reads a secret that nobody else may have chosen, or read on a removable disk.
 pub(super) fn own(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     refuse_key_as_path(path)?;
-    if is_open(path) {
+    let hint = "others may know this secret; keep a new one in your own directory, or carry it encrypted and name: <(age -d FILE)";
+    if is_open(path) && is_on_foreign_disk(path) {
+        let text = format!(
+            "{} is a file on a removable disk or a share",
+            path.display()
+        );
+        return Err(Failure::new(Exit::Refused, text, hint));
+    } else if is_open(path) {
         return read(context, path);
     }
-    config::refuse_changeable(path).map_err(|failure| {
-        let hint = "others may know this secret; keep a new one in your own directory, or carry it encrypted and name: <(age -d FILE)";
-        Failure::new(failure.ending.exit, failure.text, hint)
-    })?;
+    config::refuse_changeable(path)
+        .map_err(|failure| Failure::new(failure.ending.exit, failure.text, hint))?;
     let bytes = Zeroizing::new(config::read_checked(path, LIMIT as u64)?);
     let mut known = context.secrets.borrow_mut();
     Ok(known.entry(path.to_path_buf()).or_insert(bytes).clone())
+}
+
+/// Whether the shell opened a file on such a disk for this descriptor: `3</media/stick/passphrase`.
+fn is_on_foreign_disk(descriptor: &Path) -> bool {
+    let is_foreign = |file: BorrowedFd| {
+        let is_regular = rustix::fs::fstat(file)
+            .is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file());
+        is_regular && Medium::of(file).is_some()
+    };
+    if is_stdin(descriptor) {
+        return is_foreign(io::stdin().as_fd());
+    }
+    let opened = rustix::fs::open(descriptor, OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
+    opened.is_ok_and(|file| is_foreign(file.as_fd()))
+}
+
+fn is_stdin(path: &Path) -> bool {
+    ["-", "/dev/stdin"].map(Path::new).contains(&path)
 }
 
 /// A variable of a pipeline often holds the key itself. An error would repeat it as the path, and `csr sign -` sends errors to the node.

@@ -9,7 +9,7 @@ use crate::diagnose::finding::Severity;
 use crate::diagnose::listing::{Row, RowKind};
 use crate::node::inventory::KeyPairState;
 use crate::pki::digest::Digest;
-use crate::pki::name::printable;
+use crate::pki::name::{json_fault, printable};
 use crate::pki::utc::Utc;
 
 /// How many hosts a sentence names.
@@ -155,7 +155,9 @@ pub fn recorded(text: &[u8]) -> Result<Seen, String> {
         let text = String::from_utf8_lossy(text);
         match text.trim() {
             "" => "has no result".to_owned(),
-            json if json.starts_with('{') => format!("has no result of `inspect`: {error}"),
+            json if json.starts_with('{') => {
+                format!("has no result of `inspect`: {}", json_fault(&error))
+            },
             pem if pem.contains("-----BEGIN") => "has PEM instead of a result".to_owned(),
             reason => shortened(reason),
         }

@@ -35,9 +35,12 @@ pub struct Listener {
 pub fn opened_by(at: SocketAddr) -> Option<u32> {
     let tables = tables();
     let mut lines = tables.iter().flat_map(|table| listening(table, at.port()));
-    let is_every = |ip: IpAddr| ip.is_unspecified() && (ip.is_ipv6() || at.is_ipv4());
-    let answers = |ip: IpAddr| ip.to_canonical() == at.ip() || is_every(ip);
-    lines.find_map(|(ip, _, uid)| answers(ip).then_some(uid))
+    lines.find_map(|(ip, _, uid)| answers(ip, at).then_some(uid))
+}
+
+/// Whether a socket that listens at `ip` gets the connections to an address with its port.
+fn answers(ip: IpAddr, at: SocketAddr) -> bool {
+    ip.to_canonical() == at.ip() || ip.is_unspecified() && (ip.is_ipv6() || at.is_ipv4())
 }
 
 /// Asks a program that listens at an address. Also returns the user who opened it; `None` if another program may have answered, because
@@ -102,25 +105,27 @@ pub fn has_free_ports() -> bool {
         && !connected.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }
 
-/// Who listens on this port; `None` if nobody does.
-pub fn on_port(port: u16) -> Option<Listener> {
-    let sockets = all_sockets(port);
-    let (_, uid) = sockets.first()?;
+/// Who listens at this address, or else at another one with its port; `None` if nobody does. A user comes before a service, such as a
+/// load balancer.
+pub fn on_port(at: SocketAddr) -> Option<Listener> {
+    let tables = tables();
+    let all = tables.iter().flat_map(|table| listening(table, at.port()));
+    let (_, socket, uid) = all.max_by_key(|(ip, _, uid)| (answers(*ip, at), *uid))?;
     let end = Instant::now() + SEARCH;
     let processes = fs::read_dir("/proc").ok()?.flatten();
     // A user can pass his socket to a service, which is not to blame.
-    let may_be_it = |owner: u32| *uid < FIRST_USER || owner == *uid;
+    let may_be_it = |owner: u32| uid < FIRST_USER || owner == uid;
     let mut processes = processes
         .filter(|entry| entry.metadata().is_ok_and(|of| may_be_it(of.uid())))
         .take_while(|_| Instant::now() < end);
     let process = processes.find_map(|entry| {
         let pid = entry.file_name().to_str()?.parse().ok()?;
-        holds(&entry.path(), &sockets, end).then(|| {
+        holds(&entry.path(), &socket, end).then(|| {
             let name = fs::read_to_string(entry.path().join("comm")).unwrap_or_default();
             (pid, printable(name.trim()))
         })
     });
-    Some(Listener { uid: *uid, process })
+    Some(Listener { uid, process })
 }
 
 /// The real user of a process.
@@ -131,15 +136,12 @@ pub fn user_of(pid: u32) -> Option<u32> {
     ids.split_whitespace().next()?.parse().ok()
 }
 
-/// Whether a process has one of these sockets open.
-fn holds(process: &Path, sockets: &[(String, u32)], end: Instant) -> bool {
+/// Whether a process has this socket open.
+fn holds(process: &Path, socket: &str, end: Instant) -> bool {
     let files = fs::read_dir(process.join("fd")).into_iter().flatten();
     let files = files.flatten().take_while(|_| Instant::now() < end);
     let mut targets = files.filter_map(|file| fs::read_link(file.path()).ok());
-    targets.any(|target| {
-        let mut sockets = sockets.iter();
-        sockets.any(|(socket, _)| target == Path::new(socket))
-    })
+    targets.any(|target| target == Path::new(socket))
 }
 
 fn tables() -> [String; 2] {
@@ -159,12 +161,6 @@ fn head(table: impl BufRead, end: Instant) -> String {
         (*index == 0 || listens) && Instant::now() < end
     });
     lines.map(|(_, line)| line + "\n").collect()
-}
-
-fn all_sockets(port: u16) -> Vec<(String, u32)> {
-    let tables = tables();
-    let all = tables.iter().flat_map(|table| listening(table, port));
-    all.map(|(_, socket, uid)| (socket, uid)).collect()
 }
 
 /// The listening sockets of a port: address, link in `/proc/PID/fd`, user.
@@ -207,13 +203,35 @@ mod tests {
     #[test]
     fn finds_this_process_on_its_own_port() {
         let socket = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
-        let port = socket.local_addr().unwrap().port();
-        let found = || on_port(port)?.process;
+        let at = socket.local_addr().unwrap();
+        let found = || on_port(at)?.process;
         assert!(soon(
             || found().is_some_and(|(pid, _)| pid == std::process::id())
         ));
         drop(socket);
-        assert!(soon(|| on_port(port).is_none()));
+        assert!(soon(|| on_port(at).is_none()));
+    }
+
+    #[test]
+    fn a_user_is_found_beside_a_service_with_the_same_port() {
+        use std::os::unix::process::CommandExt as _;
+        use std::process::{Command, Stdio};
+        let service = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
+        let port = service.local_addr().unwrap().port();
+        let script = format!(
+            "import socket; s = socket.socket(socket.AF_INET6); s.bind(('::ffff:127.0.0.2', {port})); s.listen(); input()"
+        );
+        let mut command = Command::new("/usr/bin/python3");
+        command
+            .args(["-c", &script])
+            .uid(FIRST_USER)
+            .current_dir("/");
+        let mut user = command.stdin(Stdio::piped()).spawn().unwrap();
+        let at = |last| on_port(([127, 0, 0, last], port).into()).map(|found| found.uid);
+        let is_found = soon(|| [1, 2, 3].map(at) == [0, FIRST_USER, FIRST_USER].map(Some));
+        user.kill().unwrap();
+        user.wait().unwrap();
+        assert!(is_found);
     }
 
     #[test]
@@ -226,7 +244,7 @@ mod tests {
         let every = SocketAddr::from(([0, 0, 0, 0], port));
         let other = SocketAddr::from(([127, 0, 0, 2], port));
         assert_eq!((is_held(every), is_held(other)), (true, false));
-        assert_eq!(on_port(port), None);
+        assert_eq!(on_port(every), None);
         drop(holder);
         assert!(soon(|| !is_held(every)));
     }
@@ -262,7 +280,9 @@ mod tests {
         let other = SocketAddr::from(([127, 0, 0, 2], own.port()));
         assert_eq!([own, other].map(opened_by), [Some(0), None]);
         assert_eq!(ask(own, || 1), (Some(0), 1));
-        assert_eq!(ask(own, || drop(socket)), (None, ()));
+        // Not by closing it: a process that another test starts has the socket, too.
+        let stop = || rustix::net::shutdown(&socket, rustix::net::Shutdown::Read).unwrap();
+        assert_eq!(ask(own, stop), (None, ()));
         let every = std::net::TcpListener::bind(("::", 0)).unwrap();
         let port = every.local_addr().unwrap().port();
         assert_eq!(opened_by(SocketAddr::from(([127, 0, 0, 1], port))), Some(0));

@@ -79,6 +79,19 @@ impl Facts {
             .filter(|(_, flag, fact)| is_input(flag, &fact.value))
     }
 
+    /// Keeps only those flags that name a file which a component reads. Any other can hold a password.
+    pub fn keep_flags_of_files(&mut self) {
+        self.0.retain(|key, values| {
+            if let Some((_, flag)) = key
+                .strip_prefix("flag:")
+                .and_then(|key| key.split_once(':'))
+            {
+                values.retain(|fact| is_input(flag, &fact.value));
+            }
+            !values.is_empty()
+        });
+    }
+
     /// All keys with their values, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &[Fact])> {
         self.0

@@ -615,7 +615,10 @@ impl Inventory {
                 pair.private.present().map(|key| key.public),
             ]
         };
-        key.is_some() && self.key_pairs.iter().flat_map(of).any(|known| known == key)
+        // Secrets share no file, and the writer of one could keep the key of another from being replaced.
+        self.scope != Scope::Secrets
+            && key.is_some()
+            && self.key_pairs.iter().flat_map(of).any(|known| known == key)
     }
 
     pub fn version(&self, path: &Path) -> Option<&Version> {

@@ -7,6 +7,13 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use crate::node::facts::is_input;
+use crate::node::yaml;
+
+/// How many bytes the variables of a manifest may add to its command.
+const MOST_EXPANDED: usize = 1 << 16;
+
+/// The longest name of a setting, with the keys above it.
+const LONGEST_NAME: usize = 256;
 
 /// Names and values of flags in the order of the file. Paths are those on the host, not in the container.
 pub type Flags = Vec<(String, String)>;
@@ -311,7 +318,13 @@ pub fn pod_settings(text: &[u8]) -> Result<Settings, ManifestError> {
 /// The words of a container's command, or of the script that it gives to a shell: `sh -c "exec etcd --name=cp1"`.
 fn words(container: &Container) -> Vec<String> {
     let words = container.command.iter().chain(&container.args);
-    let words: Vec<String> = words.map(|word| expanded(word, &container.env)).collect();
+    let variables = container.env.iter();
+    let variables = variables.filter_map(|one| Some((one.name.as_str(), one.value.as_deref()?)));
+    let variables = variables.collect();
+    let mut room = MOST_EXPANDED;
+    let words: Vec<String> = words
+        .map(|word| expanded(word, &variables, &mut room))
+        .collect();
     let is_shell = words.first().is_some_and(|program| program.ends_with("sh"));
     let mut after_flag = words.iter().skip_while(|word| *word != "-c").skip(1);
     match after_flag.next().filter(|_| is_shell) {
@@ -324,18 +337,22 @@ fn words(container: &Container) -> Vec<String> {
     }
 }
 
-/// Replaces each `$(NAME)` by that variable, as the kubelet does. Of two with one name, the last counts.
-fn expanded(word: &str, variables: &[Variable]) -> String {
-    if !word.contains("$(") {
-        return word.to_owned();
+/// Replaces each `$(NAME)` by that variable, once, as the kubelet does. Leaves those that no longer fit into `room` bytes.
+fn expanded(word: &str, variables: &BTreeMap<&str, &str>, room: &mut usize) -> String {
+    let mut parts = word.split("$(");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let known = part.split_once(')');
+        let known = known.and_then(|(name, rest)| Some((*variables.get(name)?, rest)));
+        match known.filter(|(value, _)| value.len() <= *room) {
+            Some((value, rest)) => {
+                *room -= value.len();
+                text.extend([value, rest]);
+            },
+            None => text.extend(["$(", part]),
+        }
     }
-    let known = variables
-        .iter()
-        .rev()
-        .filter_map(|one| Some((&one.name, one.value.as_ref()?)));
-    known.fold(word.to_owned(), |word, (name, value)| {
-        word.replace(&format!("$({name})"), value)
-    })
+    text
 }
 
 /// Changes the paths in a manifest's flags and leaves all other bytes alone. `None` removes the flag. A new path is given as on
@@ -421,6 +438,7 @@ fn scalars(prefix: &str, map: serde_json::Map<String, serde_json::Value>, flags:
     for (key, value) in map {
         let name = format!("{prefix}{key}");
         match value {
+            _ if name.len() > LONGEST_NAME => {},
             serde_json::Value::String(text) => flags.push((name, text)),
             serde_json::Value::Bool(_) | serde_json::Value::Number(_) => {
                 flags.push((name, value.to_string()));
@@ -433,7 +451,7 @@ fn scalars(prefix: &str, map: serde_json::Map<String, serde_json::Value>, flags:
 
 fn parse<T: serde::de::DeserializeOwned>(text: &[u8]) -> Result<T, ManifestError> {
     let text = std::str::from_utf8(text).map_err(|_| ManifestError::NotUtf8)?;
-    serde_saphyr::from_str(text).map_err(|error| {
+    serde_saphyr::from_str_with_options(text, yaml::limits(text)).map_err(|error| {
         let message = error.to_string();
         ManifestError::Yaml(message.lines().next().unwrap_or_default().to_owned())
     })

@@ -64,8 +64,14 @@ fn newest_certificate(
     authorities: &[AuthorityState],
     credentials: &[CredentialState],
 ) -> Option<Witness> {
-    let cas = authorities.iter().filter_map(|a| Some((&a.id, a.cert()?)));
-    let leaves = credentials.iter().filter_map(|c| Some((&c.id, c.cert()?)));
+    // Whoever can write one file or Secret can put a certificate with any date there.
+    let own = authorities.iter().filter(|ca| !ca.may_be_planted);
+    let cas = own.clone().filter_map(|a| Some((&a.id, a.cert()?)));
+    let is_signed = |leaf: &&CredentialState| {
+        leaf.anchor.is_some() && !leaf.may_be_planted && own.clone().any(|ca| ca.id == leaf.signer)
+    };
+    let leaves = credentials.iter().filter(is_signed);
+    let leaves = leaves.filter_map(|c| Some((&c.id, c.cert()?)));
     let (id, cert) = cas.chain(leaves).max_by_key(|(_, cert)| cert.not_before)?;
     let source = format!("beginning of {id}");
     Some(Witness {

@@ -204,7 +204,7 @@ fn from_file(
     mounts: &Mounts,
     facts: &mut Facts,
 ) -> Result<(), StoreError> {
-    let Observed::Present(text) = reader.bytes(Path::new(path))? else {
+    let Observed::Present(text) = reader.configuration(Path::new(path))? else {
         return Ok(());
     };
     match reader.settings(id, path, &text, read) {
@@ -239,7 +239,7 @@ fn from_unit(reader: &Reader, id: &str, unit: &str, facts: &mut Facts) -> Result
     let file = format!("{unit}.service");
     let mut texts = Vec::new();
     for dir in unit_file::DIRECTORIES {
-        match reader.bytes(&Path::new(dir).join(&file))? {
+        match reader.configuration(&Path::new(dir).join(&file))? {
             Observed::Absent => continue,
             Observed::Present(text) => texts.push(text),
             Observed::Unknown(why) => {
@@ -259,7 +259,7 @@ fn from_unit(reader: &Reader, id: &str, unit: &str, facts: &mut Facts) -> Result
         }
     }
     for path in over.values() {
-        if let Observed::Present(text) = reader.bytes(path)? {
+        if let Observed::Present(text) = reader.configuration(path)? {
             texts.push(text);
         }
     }
@@ -280,7 +280,7 @@ fn from_unit(reader: &Reader, id: &str, unit: &str, facts: &mut Facts) -> Result
             vec![PathBuf::from(pattern)]
         };
         for file in files {
-            if let Observed::Present(text) = reader.bytes(&file)? {
+            if let Observed::Present(text) = reader.configuration(&file)? {
                 reader.note_configuration(file, format!("flag:{id}:"));
                 variables.push(text);
             }
@@ -368,7 +368,7 @@ const SECRET: [&str; 9] = [
     "vpn-auth",
 ];
 
-/// Whether a flag has a secret itself, not the path of a file. Facts are in audits, which others read.
+/// Whether a flag has a secret itself, not the path of a file. Facts are in the files of runs, and in messages.
 fn is_secret(flag: &str, value: &str) -> bool {
     let flag = flag.to_lowercase();
     // A secret in Base64 can begin with a slash, too.
@@ -383,6 +383,9 @@ fn is_secret(flag: &str, value: &str) -> bool {
     logs_in || !is_path && SECRET.iter().any(|word| flag.contains(word))
 }
 
+/// The most flags from one file. The API server knows about two hundred.
+const MOST_FLAGS: usize = 2000;
+
 /// Flags that can be given several times. Of others, programs use the last one.
 const REPEATED: [&str; 4] = [
     "api-audiences",
@@ -393,6 +396,10 @@ const REPEATED: [&str; 4] = [
 
 /// Adds the flags of a component, the value that counts first.
 fn add(facts: &mut Facts, id: &str, flags: Flags, place: &str) {
+    if flags.len() > MOST_FLAGS {
+        let text = format!("{id} has more than {MOST_FLAGS} flags {place}");
+        return facts.add("unreadable", text, place);
+    }
     let flags = flags.into_iter();
     let flags = flags.filter(|(flag, value)| !is_secret(flag, value));
     let (repeated, others): (Flags, Flags) =
@@ -409,10 +416,13 @@ fn file_name(path: &str) -> &str {
 
 /// Adds the hostname and, on the running system, the interface addresses.
 pub(super) fn from_host(reader: &Reader, facts: &mut Facts) -> Result<(), StoreError> {
-    if let Observed::Present(name) = reader.bytes(Path::new("/etc/hostname"))? {
-        let name = String::from_utf8_lossy(&name).trim().to_lowercase();
-        if !name.is_empty() {
-            facts.add("fact:hostname", name, "/etc/hostname");
+    if let Observed::Present(name) = reader.about_host("/etc/hostname")? {
+        // The first line that is no comment counts (`hostname(5)`).
+        let text = String::from_utf8_lossy(&name);
+        let mut lines = text.lines().map(str::trim);
+        let name = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
+        if let Some(name) = name.filter(|name| !name.contains(char::REPLACEMENT_CHARACTER)) {
+            facts.add("fact:hostname", name.to_lowercase(), "/etc/hostname");
         }
     }
     if reader.is_live() {

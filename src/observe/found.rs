@@ -146,7 +146,11 @@ fn within(
 
 /// The bytes that the owner of a file chooses in a report, which names the path several times for each certificate.
 fn weight(found: &Found) -> usize {
-    let path = 4 * found.path.as_os_str().len();
+    // JSON needs six bytes for a control character.
+    let bytes = found.path.as_os_str().as_encoded_bytes().iter();
+    let path: usize = bytes
+        .map(|byte| if byte.is_ascii_control() { 24 } else { 4 })
+        .sum();
     match &found.chain {
         Observed::Present(chain) => chain.iter().map(|cert| path + cert.der.len()).sum(),
         Observed::Unknown(why) => path + 4 * why.len(),

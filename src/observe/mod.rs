@@ -407,6 +407,8 @@ fn is_one(writers: Writers, known: &AuthorityState, other: &AuthorityState) -> b
         || (copy && known.key_path == other.key_path && known.pairs() == Some(true))
         || (copy
             && other.key == Observed::Absent
+            // The writer of one Secret must not choose the CA that signs for another.
+            && (!writers.disk.has_secrets() || other.cert_path.parent() == known.cert_path.parent())
             && writers.decides(&other.cert_path, &known.cert_path)
             && writers.may_claim(known, &other.cert_path))
 }
@@ -900,8 +902,12 @@ fn identity(
 }
 
 fn machine(reader: &Reader) -> Result<Option<Digest>, StoreError> {
-    let id = reader.bytes(Path::new("/etc/machine-id"))?;
-    let id = id.present().filter(|id| id.len() >= 32);
+    let id = reader.about_host("/etc/machine-id")?;
+    // In a copied tree it can be a link to a file that a run replaces.
+    let id = id.present().filter(|id| {
+        let digits = id.trim_ascii_end();
+        digits.len() >= 32 && digits.iter().all(u8::is_ascii_hexdigit)
+    });
     Ok(id.map(|id| Digest::of(&[b"rescue-kit node ".as_slice(), id.trim_ascii_end()].concat())))
 }
 

@@ -251,6 +251,26 @@ impl<'a> Reader<'a> {
         self.disk.rights_to_add(directory, owner)
     }
 
+    /// Reads a file about the machine, such as its name. Secrets have none, even if one is named `etc`.
+    pub(super) fn about_host(&self, path: &str) -> Result<Observed<Bytes>, StoreError> {
+        if self.disk.has_secrets() {
+            return Ok(Observed::Absent);
+        }
+        self.configuration(Path::new(path))
+    }
+
+    /// Reads a file whose words become facts. In a copied tree it can be a link to the key of a CA that the operator has brought.
+    pub(super) fn configuration(&self, path: &Path) -> Result<Observed<Bytes>, StoreError> {
+        // A key that is part of a configuration is indented or quoted.
+        let begins_key = |line: &[u8]| line.starts_with(b"-----") && pem::key_lines(line) > 0;
+        Ok(match self.bytes(path)? {
+            Observed::Present(text) if text.split(|byte| *byte == b'\n').any(begins_key) => {
+                Observed::Unknown("is a private key".to_owned())
+            },
+            other => other,
+        })
+    }
+
     pub(super) fn is_live(&self) -> bool {
         self.disk.is_live()
     }

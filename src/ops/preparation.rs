@@ -8,9 +8,10 @@ use crate::apply::backup::Backup;
 use crate::apply::journal::{self, Begin, Body};
 use crate::apply::run_dir::{self, Run};
 use crate::diagnose::finding::{Code, Finding, Severity};
+use crate::host::fs::StoreError;
 use crate::node::inventory::Inventory;
 use crate::node::live_state::{Check, CheckKind, Live};
-use crate::node::location::{FileTime, Observed, Place};
+use crate::node::location::{FileTime, Kind, Observed, Place};
 use crate::node::profile::Profile;
 use crate::ops::copies::{self, Kept};
 use crate::ops::failure::RescueError;
@@ -19,7 +20,7 @@ use crate::ops::target::Target;
 use crate::pki::digest::Digest;
 use crate::pki::name::quoted_path;
 use crate::plan::Plan;
-use crate::plan::step::{Commit, MetaPlan};
+use crate::plan::step::{Commit, MetaPlan, Source};
 
 /// The space for journal, reports and audit, in bytes, in addition to the backup.
 const HEADROOM: u64 = 8 << 20;
@@ -73,6 +74,26 @@ pub(super) fn keep(
     Ok(())
 }
 
+/// Why a run must not replace a file or link, and the command that changes that.
+fn why_kept(
+    target: &Target,
+    commit: &Commit,
+) -> Result<Option<(&'static str, &'static str)>, StoreError> {
+    // The state directory could be behind it, and nobody would find the keys in this run's backup afterwards.
+    if let Place::Entry(path) = &commit.at
+        && commit
+            .parts
+            .iter()
+            .any(|(_, new)| matches!(new, Source::Link(_)))
+        && target.disk.kind(path)? == Observed::Present(Kind::Link)
+        && let Some(real) = target.disk.real_path(path)?
+        && target.disk.kind(&real)? == Observed::Present(Kind::Directory)
+    {
+        return Ok(Some(("is a link to a directory", "rm")));
+    }
+    target.disk.why_fixed(&commit.at)
+}
+
 /// Refuses the run if a directory that it changes is not writable or the state directory has too little space.
 pub(super) fn preflight(target: &Target, plan: &Plan, backup: u64) -> Result<(), RescueError> {
     let mut refusals = Vec::new();
@@ -104,7 +125,7 @@ pub(super) fn preflight(target: &Target, plan: &Plan, backup: u64) -> Result<(),
         }
     }
     for commit in commits {
-        if let Some((why, command)) = target.disk.why_fixed(&commit.at)? {
+        if let Some((why, command)) = why_kept(target, commit)? {
             let path = commit.at.path();
             let text = format!("{} cannot be replaced: it {why}", path.display());
             refusals.push(refuse(

@@ -232,8 +232,15 @@ pub fn summaries(target: &Target) -> Result<Vec<Summary>, StoreError> {
         .collect())
 }
 
+/// The names of the runs that [`prune`] has pruned, and of those that it had to leave with their keys.
+#[derive(Debug, Default, Serialize)]
+pub struct Pruned {
+    pub pruned: Vec<String>,
+    pub left: Vec<String>,
+}
+
 /// Deletes keys, old files and backups of all runs except the newest `keep` and an unfinished one. Journals and audits stay.
-pub fn prune(target: &Target, keep: usize) -> Result<Vec<String>, RunError> {
+pub fn prune(target: &Target, keep: usize) -> Result<Pruned, RunError> {
     let names = run_names(target)?;
     // Runs that failed or gave access must not push out those that can be undone.
     let is_in_force =
@@ -244,19 +251,24 @@ pub fn prune(target: &Target, keep: usize) -> Result<Vec<String>, RunError> {
         .filter(|name| open_run(target, name).is_ok_and(is_in_force));
     let kept: Vec<String> = in_force.take(keep).cloned().collect();
     let old = names.len().saturating_sub(keep);
-    let mut pruned = Vec::new();
+    let mut result = Pruned::default();
     for name in names
         .into_iter()
         .take(old)
         .filter(|name| !kept.contains(name))
     {
-        match open_run(target, &name) {
-            Ok(run) if is_unfinished(&run) && !is_abandoned(target, &name) => continue,
+        let is_over = match open_run(target, &name) {
+            Ok(run) => !is_unfinished(&run) || is_abandoned(target, &name),
             // A run that ended while it prepared may have left keys, too.
-            Ok(_) | Err(RunError::Unbegun { .. }) => {},
-            Err(RunError::Damaged { .. } | RunError::Plan { .. })
-                if is_abandoned(target, &name) || unfinished_run(target).is_ok() => {},
-            Err(_) => continue,
+            Err(RunError::Unbegun { .. }) => true,
+            Err(RunError::Damaged { .. } | RunError::Plan { .. }) => {
+                is_abandoned(target, &name) || unfinished_run(target).is_ok()
+            },
+            Err(_) => false,
+        };
+        if !is_over {
+            result.left.push(name);
+            continue;
         }
         let dir = target.state.run_dir(&run_path(target, &name), false)?;
         dir.remove_interrupted("")?;
@@ -272,10 +284,10 @@ pub fn prune(target: &Target, keep: usize) -> Result<Vec<String>, RunError> {
             }
         }
         if has_any {
-            pruned.push(name);
+            result.pruned.push(name);
         }
     }
-    Ok(pruned)
+    Ok(result)
 }
 
 fn runs_dir(target: &Target) -> PathBuf {
@@ -330,7 +342,11 @@ fn summary(name: String, run: Result<Run, RunError>) -> Summary {
             .iter()
             .filter(|commit| journal::is_placed(records, commit.id))
             .count(),
-        undo: run.dir.exists("undo").unwrap_or(false),
+        // A run that only added files and moved links needs no old content.
+        undo: run.dir.exists("undo").unwrap_or(false)
+            || journal::end(records) == Some(RunEnd::Done)
+                && apply::has_replaced(&run)
+                && matches!(apply::lost_undo(&run), Ok(None)),
         ..blank
     }
 }

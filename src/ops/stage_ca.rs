@@ -6,7 +6,6 @@
 //! The server is written in Go, which finds no path between two CA certificates with the same subject, key and alternative names
 //! (crypto/x509, `alreadyInChain`). So each new one gets another alternative name, which nothing else reads.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
@@ -88,7 +87,7 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
     }
     // Another user may have made the directory meanwhile.
     refuse_files_of_others(&host, &absolute(out))?;
-    files.extend(other_files(&host, &places)?);
+    files.extend(other_files(&host, out, &places)?);
     let force = if is_forced { " --force" } else { "" };
     let take = format!("{} {}{force}", software.rotate_ca, quoted_path(out));
     Ok(Staged {
@@ -124,24 +123,25 @@ fn is_renewal(ca: &AuthorityState, stage: &RunDir, name: &str) -> bool {
     })
 }
 
-/// The files beside those of the CAs. The server takes `service.key` from there, which signs tokens.
-fn other_files(host: &Disk, places: &[(PathBuf, PathBuf)]) -> Result<Vec<Made>, StoreError> {
-    let directories = places.iter().filter_map(|(cert, _)| cert.parent());
+/// All files below a directory but those of the CAs. The server takes `service.key` from there, which signs tokens, and passwords.
+fn other_files(
+    host: &Disk,
+    directory: &Path,
+    places: &[(PathBuf, PathBuf)],
+) -> Result<Vec<Made>, StoreError> {
     let mut files = Vec::new();
-    for directory in directories.collect::<BTreeSet<_>>() {
-        for (name, kind) in host.list(&absolute(directory))? {
-            let path = directory.join(name);
-            let is_of_ca = places
-                .iter()
-                .any(|(cert, key)| [cert, key].contains(&&path));
-            if kind == Kind::File && !is_of_ca {
-                files.push(Made {
-                    path,
-                    what: "was there already, and is not checked; the server may take it, too"
-                        .to_owned(),
-                    sha256: None,
-                });
-            }
+    for (name, kind) in host.list(&absolute(directory))? {
+        let path = directory.join(name);
+        let mut of_cas = places.iter().flat_map(|(cert, key)| [cert, key]);
+        if kind == Kind::Directory {
+            files.extend(other_files(host, &path, places)?);
+        } else if !of_cas.any(|known| *known == path) {
+            let what = "was there already, and is not checked; the server may take it, too";
+            files.push(Made {
+                path,
+                what: what.to_owned(),
+                sha256: None,
+            });
         }
     }
     Ok(files)

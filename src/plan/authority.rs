@@ -147,6 +147,11 @@ fn objection(new: &Cert, old: &Cert, inventory: &Inventory) -> Option<(String, &
         // Every old kubeconfig has an earlier certificate of the same CA.
         let hint = "copy it again: rescue-kit ca export --out DIR; if the installed one is wrong, undo its run: rescue-kit runs list";
         (format!("ends earlier, at {}", new.not_after), hint)
+    } else if let Some(Defect::NotYetValid(at)) = end {
+        (
+            format!("is not valid before {at}"),
+            "check the clocks here and where it was made",
+        )
     } else if let Some(Defect::Expired(_) | Defect::Expiring(_)) = end {
         // Somebody may have kept the certificate of an earlier renewal.
         (format!("ends soon, at {}", new.not_after), again)

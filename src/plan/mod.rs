@@ -660,7 +660,10 @@ impl Draft {
         }
         let why = reasons(credential, inventory, policy);
         let defects = defect::of_credential(credential, inventory, policy.renew_before);
-        let mistrusts = defects.contains(&Defect::TrustMismatch);
+        let mistrusts = defects.iter().any(|defect| match defect {
+            Defect::TrustsAnother(_) => !profile.rotates(),
+            other => *other == Defect::TrustMismatch,
+        });
         if why.is_empty() {
             if mistrusts && !credential.external {
                 self.replace_trust(credential, inventory);
@@ -854,8 +857,14 @@ impl Draft {
                         "{credential} and {} have the same file, {at}, but not the same certificate",
                         other.credential
                     );
-                    let remedy = Remedy::from("give each a file of its own")
-                        .or(Remedy::Skip(credential.to_owned()));
+                    let remedy = if inventory.scope == Scope::Secrets {
+                        Remedy::from(
+                            "leave only one CA in that value, or delete its Secret if the control plane writes it again",
+                        )
+                    } else {
+                        Remedy::from("give each a file of its own")
+                            .or(Remedy::Skip(credential.to_owned()))
+                    };
                     self.refuse(Code::Mismatch, credential, text, remedy);
                 }
                 continue;
@@ -946,7 +955,11 @@ impl Draft {
         for obstacle in obstacles.into_iter().filter(|obstacle| !is_fixed(obstacle)) {
             let mut refusal = Finding::of_obstacle(obstacle);
             if restarts::is_about_processes(obstacle) {
-                let way = "renew the files and restart nothing: rescue-kit run --restart never";
+                let way = if policy.given.is_empty() && policy.rotation.is_none() {
+                    "renew the files and restart nothing: rescue-kit run --restart never"
+                } else {
+                    "change only the files: repeat the command with --restart never"
+                };
                 refusal.remedy = refusal.remedy.or(way);
             }
             self.refusals.push(refusal);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
-use crate::node::inventory::{AuthorityState, CredentialState, Inventory, Placement};
+use crate::node::inventory::{AuthorityState, CredentialState, Inventory, Placement, Scope};
 use crate::node::location::{Observed, Place};
 use crate::pki::cert::Cert;
 use crate::pki::name::quoted_path;
@@ -62,19 +62,19 @@ pub(super) fn why_unable_to_sign(
             Remedy::RequestCertificates,
         ),
         Defect::KeyMissing => {
-            let remedy = Remedy::from("put the CA's key there for the rescue, whose backup keeps it until: rescue-kit runs prune --keep 0")
-                .or(Remedy::RequestCertificates);
+            let remedy = Remedy::RequestCertificates
+                .or("only if this node may keep it, put the CA's key there; afterwards remove it, and its backup: rescue-kit runs prune --keep 0");
             (Code::CaKeyMissing, about(key, text), remedy)
         },
         Defect::KeyMismatch => (
             Code::CaKeyUnusable,
             about(key, text),
-            "put the key of this CA there".into(),
+            Remedy::from("if this node may keep it, put the key of this CA there").or(Remedy::RequestCertificates),
         ),
         Defect::KeyUnreadable(_) => (
             Code::CaKeyUnusable,
             about(key, text),
-            "put the key there, unencrypted, for the rescue".into(),
+            Remedy::from("if this node may keep it, put the key there, unencrypted").or(Remedy::RequestCertificates),
         ),
         Defect::NotYetValid(_) => {
             // With a clock that is right, the CA was made while the clock ran ahead.
@@ -127,6 +127,8 @@ pub(super) fn taken_file(issued: &Issued, new: &[Replacement]) -> Option<Finding
         let version = inventory
             .version(path)
             .filter(|version| !version.is_blank());
+        // Secrets have no links, so the same content is a copy.
+        let version = version.filter(|_| inventory.scope != Scope::Secrets);
         version.map(|version| version.sha256)
     };
     let is_taken = |path: &&Path| {

@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | `statement.json` | who, what, when and by which clock, where, why, how |
 //! | `plan.json`, `timeline.jsonl` | the plan and the journal, unchanged |
-//! | `before.json`, `after.json`, `diff.json` | the inventories before and after, and their differences |
+//! | `before.json`, `after.json`, `diff.json` | the inventories before and after, with only the flags that name files, and their differences |
 //! | `certificates/before/`, `certificates/after/` | public certificates, PEM |
 //! | `verification.json` | the checks after the run |
 //! | `report.html` | the same as a readable page |
@@ -292,8 +292,6 @@ fn contents(run: &Run, profile: &Profile) -> Result<Vec<Entry>, AuditError> {
     for (name, stored) in [
         ("plan.json", run_dir::PLAN),
         ("timeline.jsonl", journal_file::NAME),
-        ("before.json", run_dir::BEFORE),
-        ("after.json", run_dir::AFTER),
         ("verification.json", run_dir::VERIFICATION),
     ] {
         if let Some(bytes) = run.dir.read(stored)? {
@@ -306,9 +304,13 @@ fn contents(run: &Run, profile: &Profile) -> Result<Vec<Entry>, AuditError> {
         pretty(&statement(run, begin, &before, profile)),
     ));
     entries.push(file("VERIFY.txt", VERIFY.as_bytes().to_vec()));
-    certificates("before", &before, &mut entries);
-    if let Some(after) = &after {
-        certificates("after", after, &mut entries);
+    for (when, inventory) in [("before", Some(before)), ("after", after)] {
+        let Some(mut inventory) = inventory else {
+            continue;
+        };
+        certificates(when, &inventory, &mut entries);
+        inventory.facts.keep_flags_of_files();
+        entries.push(file(&format!("{when}.json"), pretty(&inventory)));
     }
     entries.push(file("report.html", html.into_bytes()));
     entries.sort_by(|a, b| a.name.cmp(&b.name));

@@ -214,7 +214,10 @@ fn contents(plan: &Plan, seen: Option<&Inventory>, paint: &dyn Paint) -> String 
         "\nthe new CAs; compare each fingerprint with its original\n"
     };
     for stage in &plan.phases.stage {
-        let given = stage.recipe.given.iter();
+        // Of a CA's file, only the first certificate is written.
+        let given = &stage.recipe.given;
+        let is_ca = given.first().is_some_and(|cert| cert.is_ca);
+        let given = given.iter().take(if is_ca { 1 } else { given.len() });
         lines.extend(given.map(|cert| fingerprint(&stage.credential, &cert.der)));
     }
     let commits = plan.phases.commit.iter();

@@ -85,8 +85,19 @@ pub fn judge(
         .filter_map(|check| judge.reason(check))
         .collect();
     if verification.scope == Scope::Local {
-        reasons.extend(judge.taken_ports());
+        // A component that waits for a quorum is excused, but it could not start then either if another program has its port.
+        reasons.extend(judge.obstacles(ObstacleKind::Port, Concern::Node));
     }
+    // Any user can keep systemd busy. Without its word, a component must have shown that it runs.
+    let signs_of_life = [CheckKind::Health, CheckKind::Heartbeat, CheckKind::Readyz];
+    let mut checks = verification.checks.iter();
+    let is_alive = checks.any(|check| signs_of_life.contains(&check.kind) && check.passed());
+    let concern = if is_alive {
+        Concern::Unseen
+    } else {
+        Concern::Node
+    };
+    reasons.extend(judge.obstacles(ObstacleKind::Systemd, concern));
     reasons.extend(verification.has_lost_quorum.then(lost_quorum));
     reasons.extend(judge.remarks());
     reasons.extend(judge.manifests());
@@ -171,12 +182,11 @@ impl Judge<'_> {
         })
     }
 
-    /// The ports that other programs hold. A component that waits for a quorum is excused, but it could not start then either.
-    fn taken_ports(&self) -> impl Iterator<Item = Reason> {
+    fn obstacles(&self, kind: ObstacleKind, concern: Concern) -> impl Iterator<Item = Reason> {
         let obstacles = self.inventory.live.iter().flat_map(|live| &live.obstacles);
-        let taken = obstacles.filter(|obstacle| obstacle.kind == ObstacleKind::Port);
-        taken.map(|obstacle| Reason {
-            concern: Concern::Node,
+        let of_kind = obstacles.filter(move |obstacle| obstacle.kind == kind);
+        of_kind.map(move |obstacle| Reason {
+            concern,
             subject: obstacle.subject.clone(),
             text: obstacle.text.clone(),
             remedy: obstacle.hint.clone().into(),

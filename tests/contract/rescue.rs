@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::cases;
-use crate::harness::{Node, other, run};
+use crate::harness::{BINARY, Node, other, run};
 use crate::means::{assert_judged, assert_same, new_key, openssl, x509};
 
 const PKI: &str = "/etc/kubernetes/pki";
@@ -111,6 +111,68 @@ fn the_key_of_a_ca_gets_into_no_other_file() {
         let found = other("grep", &words, &node.root).exits(0).stdout;
         assert_eq!(found, "./etc/kubernetes/pki/ca.key\n");
     }
+}
+
+#[test]
+fn no_link_in_a_tree_keeps_the_key_of_a_ca_after_its_run_is_pruned() {
+    for (link, to) in [
+        ("/etc/hostname", "ca.key"),
+        ("/etc/machine-id", "apiserver.crt"),
+        ("/etc/systemd/system/kubelet.service", "ca.key"),
+    ] {
+        let node = Node::real("p256", "expired");
+        fs::create_dir_all(node.path(link).parent().unwrap()).unwrap();
+        node.write(link, "");
+        fs::remove_file(node.path(link)).unwrap();
+        symlink(format!("{PKI}/{to}"), node.path(link)).unwrap();
+        node.run(&["run", "--yes"]).exits(0);
+        node.run(&["runs", "prune", "--keep", "0"])
+            .exits(0)
+            .prints("pruned 1");
+        let words = ["-ri", "private key-", "var/lib/rescue-kit/runs"];
+        other("grep", &words, &node.root).exits(1);
+    }
+}
+
+#[test]
+fn a_run_replaces_no_link_that_leads_to_its_backup() {
+    let node = Node::real("p256", "expired");
+    let current = "/var/lib/kubelet/pki/kubelet-client-current.pem";
+    fs::create_dir(node.path("/var/lib/hidden")).unwrap();
+    node.remove(current);
+    symlink("/var/lib/hidden", node.path(current)).unwrap();
+    symlink(current, node.path("/var/lib/rescue-kit")).unwrap();
+    node.run(&["run", "--yes"])
+        .exits(5)
+        .says("is a link to a directory");
+}
+
+#[test]
+fn no_configuration_of_a_tree_takes_gigabytes() {
+    let variables = (1..13).map(|n| serde_json::json!({ "name": format!("V{n}"), "value": format!("$(V{})", n - 1).repeat(10) }));
+    let variables: Vec<_> = variables.collect();
+    let pod = serde_json::json!({ "spec": { "containers": [{ "command": ["etcd", "--x=$(V12)"], "env": variables }] } });
+    let entries: Vec<String> = (0..9000).map(|n| format!("a{n}: 1")).collect();
+    let flags: Vec<String> = (0..3000).map(|n| format!("--x={n}")).collect();
+    let node = Node::real("p256", "expired");
+    node.write("/etc/kubernetes/manifests/etcd.yaml", pod.to_string());
+    let config = format!("? {}\n: {{{}}}\n", "k".repeat(300_000), entries.join(","));
+    node.write("/var/lib/kubelet/config.yaml", config);
+    node.write(
+        "/var/lib/kubelet/kubeadm-flags.env",
+        format!("A={}", flags.join(" ")),
+    );
+    let words = [
+        "--data=1000000000",
+        BINARY,
+        "--root",
+        ".",
+        "verify",
+        "--output=json",
+    ];
+    other("prlimit", &words, &node.root)
+        .exits(3)
+        .prints("more than 2000 flags");
 }
 
 /// A flag or a kubeconfig says where a key is, and could name any file.

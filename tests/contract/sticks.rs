@@ -1208,3 +1208,29 @@ fn a_directory_that_becomes_a_users_after_the_check_brings_no_new_ca() {
         [ "$look" -gt 1 ]"#;
     with_stick("ext4", script);
 }
+
+#[test]
+fn a_stick_in_the_place_of_the_backups_gets_no_plain_one() {
+    let script = r#"mkdir -p state/backups; mount --bind stick state/backups
+        refused 'is on a removable disk' --state-dir "$PWD/state" backup create
+        [ "$(ls -A stick)" = lost+found ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_secret_is_taken_from_a_stick_by_a_descriptor() {
+    let script = r"echo known to the stick >stick/phrase; cp stick/phrase own; ssh-keygen -q -t ed25519 -N '' -f stick/key
+        refused 'on a removable disk' backup create --to stick --encrypt-to passphrase --passphrase-file /dev/fd/3 3<stick/phrase
+        refused 'on a removable disk' run --all --yes --sign-key - <stick/key
+        rk backup create --to stick --encrypt-to passphrase --passphrase-file /dev/fd/3 3<own";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn an_earlier_answer_brings_no_name_that_was_taken_back() {
+    let script = r#"rk csr generate --all --only apiserver --out first --san wrong.example
+        rk csr sign first --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+        rk --now "$(date -ud '+5 seconds' +%FT%TZ)" csr generate --all --only apiserver --out second; cp first/apiserver.crt second
+        refused 'no longer asks for wrong.example' csr install second --yes"#;
+    with_stick("ext4", script);
+}

@@ -386,7 +386,7 @@ fn other_files_and_unrequested_certificates_are_refused() {
     refused(
         &trip,
         "kubelet-serving.crt matches no request of this node",
-        "rescue-kit csr generate --out DIR",
+        "remove it from the folder",
     );
     fs::remove_file(trip.on_stick("kubelet-serving.crt")).unwrap();
     trip.install(&[])

@@ -109,7 +109,8 @@ fn an_unfinished_run_blocks_other_runs() {
     first
         .run(&["runs", "prune", "--keep", "0"])
         .exits(0)
-        .prints("pruned 0 run(s)");
+        .prints("pruned 0 run(s)")
+        .prints(&format!("{run} keeps its keys"));
     assert_same(&half, &first.snapshot());
     first.run(&["resume", &run, "--yes"]).exits(0);
     assert_whole(&first);

@@ -248,6 +248,32 @@ fn a_node_that_waits_for_a_quorum_is_not_ready_while_a_user_has_a_port() {
     assert!(!verdict.achieved, "{verdict:?}");
 }
 
+#[test]
+fn a_node_does_not_work_if_neither_systemd_nor_a_component_says_so() {
+    let mut seen = recorded("live-due");
+    let live = seen.live.as_mut().unwrap();
+    live.health.clear();
+    live.obstacles.push(Obstacle {
+        kind: ObstacleKind::Systemd,
+        subject: "systemd".to_owned(),
+        text: "systemd does not answer".to_owned(),
+        hint: String::new(),
+    });
+    let verdict = judge(&verify::verify(&seen), &seen, &profile(&seen), None);
+    assert_eq!(verdict.reasons[0].subject, "systemd");
+    assert!(!verdict.achieved, "{verdict:?}");
+    // Nor do expired certificates come back then.
+    let layout = profile(&seen);
+    seen.live.as_mut().unwrap().consumers.clear();
+    let leaf = seen.credential("kubelet-client").unwrap().clone();
+    seen.at = leaf.cert().unwrap().not_after.plus(1);
+    let file = (
+        leaf.path().clone(),
+        leaf.cert().unwrap().to_pem().into_bytes().into(),
+    );
+    assert!(crate::ops::outage::of_files(&seen, &layout, &[file]).is_some());
+}
+
 /// Its server would get any file that it names as the token, and could claim to have revoked an access.
 #[test]
 fn a_kubeconfig_of_root_that_trusts_another_ca_is_not_for_this_cluster() {

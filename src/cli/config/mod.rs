@@ -62,13 +62,9 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
     // Another relative path is below the root, which may well be a removable disk.
     if live || state_dir.is_absolute() {
         let at = Path::new("/").join(state_dir);
-        // `/var` can have a disk of its own: in a bare chroot, or with stricter options.
-        let may_be_own = |on| matches!(on, Medium::Unknown | Medium::WithoutLinks);
-        let disk = |path: &Path| Some(path.metadata().ok()?.dev());
-        let is_in_var = || at.ancestors().find_map(disk) == disk(Path::new("/var/lib"));
-        if medium(&at)?.is_some_and(|on| !may_be_own(on) || !is_in_var()) {
-            refuse_foreign_place(&at)?;
-        }
+        refuse_foreign_state(&at)?;
+        // An operator may mount a stick where backups go.
+        refuse_foreign_state(&at.join("backups"))?;
     }
     Ok(Choice {
         root: global.root.clone(),
@@ -78,6 +74,17 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
         stated,
         state_dir: state_dir.to_path_buf(),
     })
+}
+
+fn refuse_foreign_state(at: &Path) -> Result<(), Failure> {
+    // `/var` can have a disk of its own: in a bare chroot, or with stricter options.
+    let may_be_own = |on| matches!(on, Medium::Unknown | Medium::WithoutLinks);
+    let disk = |path: &Path| Some(path.metadata().ok()?.dev());
+    let is_in_var = || at.ancestors().find_map(disk) == disk(Path::new("/var/lib"));
+    if medium(at)?.is_some_and(|on| !may_be_own(on) || !is_in_var()) {
+        refuse_foreign_place(at)?;
+    }
+    Ok(())
 }
 
 /// Reads `--kubeconfig FILE --tenant NAMESPACE[/NAME]`.

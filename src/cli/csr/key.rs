@@ -15,6 +15,9 @@ use crate::pki::key::PrivateKey;
 use crate::pki::name::quoted_path;
 use crate::pki::pem;
 
+/// The most certificates in `--ca-cert`. Each may have to be checked with each other.
+const MOST_CERTIFICATES: usize = 50;
+
 pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Failure> {
     let unusable = |error: &dyn std::error::Error, hint: &str| {
         let text = format!("{} {error}", args.ca_cert.display());
@@ -25,6 +28,14 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
     let text = config::bounded(&args.ca_cert, 1 << 20)?;
     let certs = Cert::all_from_pem(&text)
         .map_err(|error| unusable(&error, "name the CA's certificate in PEM: --ca-cert FILE"))?;
+    if certs.len() > MOST_CERTIFICATES {
+        let text = format!(
+            "{} has more than {MOST_CERTIFICATES} certificates",
+            args.ca_cert.display()
+        );
+        let hint = "keep only the CA and its issuers in it";
+        return Err(Failure::new(Exit::Refused, text, hint));
+    }
     // It may have come on the stick, and its dates and key identifier go into the new certificates.
     let is_changed = |cert: &Cert| {
         let mut issuers = certs
@@ -42,6 +53,7 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
         ));
     }
     let key = key(context, args)?;
+    // Without its causes: a changed encrypted key can put parts of itself into the name of its algorithm.
     Authority::among(&certs, &key).map_err(|error| {
         Failure::new(
             Exit::Refused,

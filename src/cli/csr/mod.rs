@@ -216,7 +216,8 @@ fn install(
         (folder, Files::open(folder)?)
     };
     let answers = install::answers(&target, (name, &files), only)?;
-    if !answers.waiting.is_empty() && !context.global.quiet {
+    // Also with --quiet: somebody may have deleted an answer, so that a leaked key stays.
+    if !answers.waiting.is_empty() {
         stderr(&labelled(
             "not signed yet:",
             "not signed yet:",

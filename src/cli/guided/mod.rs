@@ -39,6 +39,8 @@ pub(super) fn guided(context: &Context) -> Result<Exit, Failure> {
         let text = "the guided rescue has no --check: it shows its plan, and asks before it changes anything";
         return Err(Failure::usage(text, "rescue-kit run --check"));
     }
+    // A wrong variable of the environment would otherwise be reported after all questions.
+    Ready::of(context, &Answers::default())?;
     signals::catch()?;
     loop {
         let target = context.target()?;

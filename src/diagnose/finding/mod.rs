@@ -579,6 +579,7 @@ fn credential_findings(
                 Remedy::RequestCertificates
             },
             Defect::OutlivesIssuer(_) => "renew the CA before it expires".into(),
+            Defect::TrustsAnother(_) if !profile.rotates() => "rescue-kit plan".into(),
             // Whoever can change one kubeconfig must not make the operator drop a CA early.
             Defect::TrustsAnother(_) if signer.is_some_and(AuthorityState::is_rotating) => {
                 "the last phase of the rotation removes it, too: rescue-kit ca rotate".into()
@@ -816,7 +817,7 @@ fn found_expired(found: &Found, subject: &str, defect: &Defect, now: Utc) -> Opt
         ),
         FoundKind::Kubeconfig => (
             Severity::Warning,
-            "this kubeconfig is a copy; update it after the rescue: rescue-kit kubeconfig refresh",
+            "this kubeconfig is a copy; update it after the rescue, in the home of a user with --for USER: rescue-kit kubeconfig refresh",
         ),
         FoundKind::Bundle | FoundKind::Certificate => (
             Severity::Warning,

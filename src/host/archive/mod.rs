@@ -26,6 +26,9 @@ pub const MAX_ENTRIES: usize = 100_000;
 /// In bytes (Linux `PATH_MAX`).
 const MAX_NAME: usize = 4096;
 
+/// How many directories may be above a member. Each is looked up among the other members.
+const MAX_DEPTH: usize = 128;
+
 const MAX_PAX: u64 = 64 << 10;
 
 /// The limit for the decompressed data: the members, and for each a header, a PAX header and padding.
@@ -403,7 +406,7 @@ fn name_error(name: &str) -> Option<&'static str> {
     if name.is_empty() {
         return Some("is empty");
     }
-    if name.len() > MAX_NAME {
+    if name.len() > MAX_NAME || name.matches('/').nth(MAX_DEPTH).is_some() {
         return Some("is too long");
     }
     if name.starts_with('/') {

@@ -151,6 +151,17 @@ fn refuses_names_that_lead_elsewhere() {
 }
 
 #[test]
+fn refuses_names_below_countless_directories() {
+    for (depth, is_taken) in [(128, true), (129, false)] {
+        let name = "a/".repeat(depth) + "b";
+        assert_eq!(
+            pack(&[entry(&name, "")], at(), &mut Vec::new()).is_ok(),
+            is_taken
+        );
+    }
+}
+
+#[test]
 fn refuses_everything_but_regular_files() {
     let kinds = [
         (b'1', "a hard link"),

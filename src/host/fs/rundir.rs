@@ -394,7 +394,17 @@ impl RunDir {
             retry(|| rustix::fs::renameat(directory, &temp, directory, entry.name))
         };
         let make = || {
-            let file = create().map_err(failed!(Write, entry.path))?;
+            // What is in the way of the temporary file is hidden, so the message names it.
+            let file = create().map_err(|error| {
+                let is_in_the_way =
+                    rustix::fs::statat(directory, &temp, AtFlags::SYMLINK_NOFOLLOW).is_ok();
+                let path = if is_in_the_way {
+                    entry.path.with_file_name(&temp)
+                } else {
+                    entry.path.clone()
+                };
+                failed!(Write, path)(error)
+            })?;
             write(&file)?;
             Ok(put_in_place(&file).map_err(failed!(Write, entry.path))?)
         };

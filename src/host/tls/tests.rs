@@ -264,6 +264,24 @@ fn returns_weak_certificates() {
 }
 
 #[test]
+fn a_certificate_that_the_library_cannot_read_is_returned_only_with_its_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let made = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -subj /CN=cp2 -out cert.pem \
+                -addext certificatePolicies=critical,1.2.3.4";
+    for version in ["-tls1_2", "-tls1_3"] {
+        let server = OpenSsl::start(dir.path(), made, version);
+        served(server.1, None, LONG).unwrap();
+    }
+    let text = std::fs::read(dir.path().join("cert.pem")).unwrap();
+    let copied = Pair {
+        cert: Cert::all_from_pem(&text).unwrap().remove(0),
+        key: keys::generate(&KeyAlgorithm::EcdsaP256, KeyForm::Sec1).unwrap(),
+    };
+    let at = answer(copied.server(&[], None), silent);
+    assert!(served(at, None, LONG).is_err());
+}
+
+#[test]
 fn explains_why_no_chain_was_returned() {
     let closed = TcpListener::bind("127.0.0.1:0")
         .unwrap()

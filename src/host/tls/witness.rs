@@ -4,11 +4,15 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 
 use super::crypto;
+use crate::pki::cert::Cert;
+use crate::pki::key::KeyAlgorithm;
 
 /// Records the first chain. The client must not send data over such a connection, because the server is not authenticated.
 #[derive(Debug, Default)]
@@ -31,19 +35,32 @@ impl Witness {
     fn judge(
         &self,
         verified: Result<HandshakeSignatureValid, Error>,
+        (message, leaf, signed): (&[u8], &[u8], &DigitallySignedStruct),
     ) -> Result<HandshakeSignatureValid, Error> {
-        match verified {
+        let verified = match verified {
             // The library reads fewer certificates than Go.
-            Ok(_)
-            | Err(Error::InvalidCertificate(
+            Err(Error::InvalidCertificate(
                 CertificateError::BadEncoding | CertificateError::Other(_),
-            )) => {
-                self.has_key.store(true, Ordering::Relaxed);
-                Ok(HandshakeSignatureValid::assertion())
-            },
-            Err(error) => Err(error),
-        }
+            )) => by_key_alone(message, leaf, signed),
+            other => other,
+        }?;
+        self.has_key.store(true, Ordering::Relaxed);
+        Ok(verified)
     }
+}
+
+/// Checks a handshake with only the key of a certificate. Passes what is no certificate, or has a key too short for the library.
+fn by_key_alone(
+    message: &[u8],
+    leaf: &[u8],
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let is_short = |leaf: &Cert| matches!(leaf.key, KeyAlgorithm::Rsa(..2048));
+    let Some(leaf) = Cert::from_der(leaf).ok().filter(|leaf| !is_short(leaf)) else {
+        return Ok(HandshakeSignatureValid::assertion());
+    };
+    let known = crypto().signature_verification_algorithms;
+    verify_tls13_signature_with_raw_key(message, &leaf.spki.into(), signed, &known)
 }
 
 impl ServerCertVerifier for Witness {
@@ -68,7 +85,8 @@ impl ServerCertVerifier for Witness {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let known = crypto().signature_verification_algorithms;
-        self.judge(verify_tls12_signature(message, leaf, signed, &known))
+        let verified = verify_tls12_signature(message, leaf, signed, &known);
+        self.judge(verified, (message, leaf, signed))
     }
 
     fn verify_tls13_signature(
@@ -78,7 +96,8 @@ impl ServerCertVerifier for Witness {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let known = crypto().signature_verification_algorithms;
-        self.judge(verify_tls13_signature(message, leaf, signed, &known))
+        let verified = verify_tls13_signature(message, leaf, signed, &known);
+        self.judge(verified, (message, leaf, signed))
     }
 
     /// All schemes. A server that supports none of the client's schemes would end the handshake without sending its

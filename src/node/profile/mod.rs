@@ -320,6 +320,11 @@ impl Profile {
         }
     }
 
+    /// Whether its files can hold two CAs, as a rotation needs.
+    pub fn rotates(&self) -> bool {
+        self.secrets.as_ref().is_none_or(|secrets| secrets.rotates)
+    }
+
     pub fn with_role(&self, role: Role) -> Option<&Consumer> {
         self.consumer
             .iter()
@@ -636,7 +641,10 @@ fn undefined(at: &str, name: &str, near: Option<&str>) -> String {
 
 /// The known name with the fewest edits from `name`, if it is similar enough.
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    // The time grows with the product of both lengths, and a file can choose them.
+    let is_short = |text: &str| text.len() <= 100;
     known
+        .filter(|candidate| is_short(name) && is_short(candidate))
         .map(|candidate| (strsim::levenshtein(name, candidate), candidate))
         .min()
         .filter(|(distance, _)| *distance <= name.chars().count().max(3) / 2)
@@ -695,5 +703,7 @@ mod tests {
             Some("apiserver")
         );
         assert_eq!(nearest("zzzzzz", ["apiserver", "ca"].into_iter()), None);
+        let long = "a".repeat(101);
+        assert_eq!(nearest(&long, [long.as_str()].into_iter()), None);
     }
 }

@@ -54,7 +54,9 @@ pub enum ManifestError {
     Name(String),
     #[error("is not UTF-8 text")]
     NotUtf8,
-    #[error("means something else without its lines `resourceVersion`")]
+    #[error(
+        "means something else without its lines `resourceVersion`; an annotation may have such a line"
+    )]
     Version,
     /// The new text would differ in more than the intended values. It is not returned.
     #[error(

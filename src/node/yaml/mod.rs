@@ -3,7 +3,7 @@
 pub mod splice;
 
 use serde_saphyr::granit_parser::{Event, Marker, Parser, ScalarStyle, Span, StructureStyle};
-use serde_saphyr::{MergeKeyPolicy, alias_limits, budget, from_str_with_options, options};
+use serde_saphyr::{MergeKeyPolicy, Options, alias_limits, budget, from_str_with_options, options};
 use zeroize::Zeroizing;
 
 use crate::pki::name::printable;
@@ -76,15 +76,25 @@ pub fn parse(text: &str) -> Result<Node, YamlError> {
     Ok(root)
 }
 
-/// serde-saphyr enforces these limits, but does not return positions and styles. So the text is parsed twice.
-fn refuse_excess(text: &str) -> Result<(), YamlError> {
-    let strict = options! {
-        merge_keys: MergeKeyPolicy::Error,
+/// Keeps serde-saphyr from taking much more memory than the text has.
+pub fn limits(text: &str) -> Options {
+    let most_bytes = 4 * text.len() + (64 << 10);
+    options! {
         with_snippet: false,
         alias_limits: alias_limits! { max_total_replayed_events: MOST_EXPANDED },
-        // Each alias of a long value is decoded again.
-        budget: budget! { max_total_scalar_bytes: 4 * text.len() + (64 << 10) },
-    };
+        // Each alias of a long value is decoded again, and each anchor keeps a copy of all that is below it.
+        budget: budget! {
+            max_total_scalar_bytes: most_bytes,
+            max_recorded_anchor_bytes: most_bytes,
+            max_recorded_anchor_events: MOST_EXPANDED,
+        },
+    }
+}
+
+/// serde-saphyr enforces these limits, but does not return positions and styles. So the text is parsed twice.
+fn refuse_excess(text: &str) -> Result<(), YamlError> {
+    let mut strict = limits(text);
+    strict.merge_keys = MergeKeyPolicy::Error;
     from_str_with_options::<serde::de::IgnoredAny>(text, strict).map_err(|error| {
         // Snippets would quote values, so they are off.
         let line = error.location().map_or(0, |at| at.line());
@@ -360,6 +370,21 @@ mod tests {
                 "a: &a {}\nb: [{}]\n",
                 "x".repeat(50_000),
                 "*a,".repeat(count)
+            )
+        };
+        assert!(parse(&text(3)).is_ok());
+        assert!(parse(&text(30)).is_err());
+    }
+
+    #[test]
+    fn nested_anchors_do_not_multiply_their_content() {
+        let text = |depth| {
+            let open: Vec<String> = (0..depth).map(|level| format!("&a{level} [")).collect();
+            format!(
+                "a: {}{}{}",
+                open.concat(),
+                "x,".repeat(1000),
+                "]".repeat(depth)
             )
         };
         assert!(parse(&text(3)).is_ok());

@@ -1,6 +1,6 @@
 //! Finds what would keep the node from starting again, or what new certificates do not fix, before anything is stopped.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -258,8 +258,8 @@ pub(super) fn urls(access: &Access, live: &Live) -> Vec<Obstacle> {
         urls.filter_map(|url| url.split("://").nth(1)?.trim_end_matches('/').parse().ok());
     let known = |at: &SocketAddr| live.ports.iter().any(|port| port.at == *at);
     let held = addresses.filter(|at| !known(at) && listener::is_held(*at));
-    let ports: BTreeSet<u16> = held.map(|at| at.port()).collect();
-    let taken = ports.into_iter().filter_map(|port| taken("etcd", port));
+    let ports: BTreeMap<u16, SocketAddr> = held.map(|at| (at.port(), at)).collect();
+    let taken = ports.into_values().filter_map(|at| taken("etcd", at));
     taken.collect()
 }
 
@@ -280,7 +280,7 @@ pub(super) fn taken_ports(live: &Live) -> Vec<Obstacle> {
         port.served != Observed::Absent
             && owner.is_some_and(|owner| owner.identity == Observed::Absent)
     });
-    let found = ports.filter_map(|port| taken(&port.consumer, port.at.port()));
+    let found = ports.filter_map(|port| taken(&port.consumer, port.at));
     found.collect()
 }
 
@@ -289,12 +289,13 @@ pub(crate) fn rival(access: &Access, consumer: &Consumer) -> Option<Obstacle> {
     let ports = ports::of(consumer, access.profile, access.inventory);
     // A listener at another address is not in its way.
     let mut held = ports.filter(|(port, host)| ports::is_held(*host, port.at.port()));
-    held.find_map(|(port, _)| taken(&consumer.id, port.at.port()))
+    held.find_map(|(port, _)| taken(&consumer.id, port.at))
 }
 
 /// Who keeps a component from its port.
-fn taken(owner: &str, number: u16) -> Option<Obstacle> {
-    let Some(Listener { uid, process }) = listener::on_port(number) else {
+fn taken(owner: &str, at: SocketAddr) -> Option<Obstacle> {
+    let number = at.port();
+    let Some(Listener { uid, process }) = listener::on_port(at) else {
         return held(owner, number);
     };
     let (user, hint) = match &process {

@@ -180,7 +180,6 @@ fn state(Peer { at, name }: &Peer, anchors: &[Cert], now: Utc) -> Outcome {
     if !anchors.iter().any(signed) {
         return Outcome::Fail(format!("serves a certificate of another CA at {at}"));
     }
-    // For a malformed certificate, the handshake does not show that the server has the key.
     if let Some(flaw) = leaf.flaw() {
         return Outcome::Fail(format!("serves a certificate at {at} that {flaw}"));
     }

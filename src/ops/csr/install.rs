@@ -107,6 +107,8 @@ pub fn answers(
     let open = open_requests(&history, &pending, &inventory, &certs);
     let requests = asked.iter().flat_map(|manifest| &manifest.requests);
     let mut waiting: Vec<String> = Vec::new();
+    // Other ids would be shown as they are.
+    let requests = requests.filter(|entry| inventory.credential(&entry.id).is_some());
     let requests = requests.filter(|entry| !ids.contains(&entry.id.as_str()));
     // The installed certificate fits a request that reuses its key.
     let open = open.into_iter().filter(|entry| {
@@ -244,7 +246,7 @@ fn given(
     if requests.is_empty() {
         return refuse(
             "matches no request of this node",
-            "rescue-kit csr generate --out DIR",
+            "remove it from the folder; for a new request: rescue-kit csr generate --out DIR",
         );
     }
     let text = files.read(&file, PEM_LIMIT)?.unwrap_or_default();
@@ -275,6 +277,13 @@ fn given(
     {
         return refuse(
             "answers an earlier request, and a certificate for that or a later one was installed",
+            "have the newest request signed, or create another: rescue-kit csr generate --out DIR",
+        );
+    }
+    let newest = &requests[0].1.asks.sans;
+    if let Some(name) = entry.asks.sans.iter().find(|name| !newest.contains(name)) {
+        return refuse(
+            &format!("answers an earlier request, and the newest one no longer asks for {name}"),
             "have the newest request signed, or create another: rescue-kit csr generate --out DIR",
         );
     }

@@ -23,9 +23,10 @@ impl List {
     pub(super) fn of(dir: &RunDir) -> Result<Option<Self>, StoreError> {
         // If both lists exist, the unfinished one is newer.
         for (name, finished) in [(UNFINISHED, false), (SUMS, true)] {
-            if let Some(text) = dir.read_within(name, LIMIT)? {
-                let list = Self::parse(&text, finished);
-                return Ok(list.is_kit().then_some(list));
+            let text = dir.read_within(name, LIMIT)?;
+            let list = text.map(|text| Self::parse(&text, finished));
+            if let Some(list) = list.filter(Self::is_kit) {
+                return Ok(Some(list));
             }
         }
         Ok(None)

@@ -270,7 +270,7 @@ fn signed(
     };
     if file_signature::FILES
         .iter()
-        .all(|name| find(name).is_none())
+        .all(|name| dir.exists(name).is_ok_and(|exists| !exists))
     {
         return wanted.and_then(|_| fault("is not signed".to_owned()));
     }

@@ -41,8 +41,7 @@ const OF_PODS: &str = "/api/v1/configmaps?fieldSelector=metadata.name%3Dkube-roo
 const OF_SERVERS: &str =
     "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
 
-const IN_ROTATION: &str =
-    "the last phase of the present rotation removes it, too: rescue-kit ca rotate";
+const IN_ROTATION: &str = "the last phase of the rotation removes it, too: rescue-kit ca rotate";
 
 /// The component that writes a copy.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -24,6 +24,8 @@ const SERVING: &str = "fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-s
 /// Here a request says with which client certificate it was made. Kubernetes 1.37 does; older releases may not.
 const CREDENTIAL: &str = "authentication.kubernetes.io/credential-id";
 
+const USAGES: [&str; 3] = ["digital signature", "key encipherment", "server auth"];
+
 /// How many requests of other nodes are shown, and how many names each may have.
 const MOST_SHOWN: usize = 5;
 const MOST_NAMES: usize = 8;
@@ -127,6 +129,11 @@ pub(crate) fn names(request: &Value, node: &str) -> Result<Vec<San>, String> {
     // Go may find names where this program finds none.
     if !wish.unreadable.is_empty() || wish.sans.is_empty() || wish.is_ca {
         return Err("it has a malformed extension or no name, or asks for a CA".to_owned());
+    }
+    // Kubernetes would fail it after the approval (`ValidateKubeletServingCSR`).
+    let mut usages = request["spec"]["usages"].as_array().into_iter().flatten();
+    if usages.any(|usage| !USAGES.iter().any(|known| usage == known)) {
+        return Err("it asks for other usages than those of a server".to_owned());
     }
     if wish.subject.common_name() != Some(format!("system:node:{node}"))
         || wish.subject.organizations() != ["system:nodes"]
@@ -310,6 +317,15 @@ pub(crate) mod tests {
         for node in ["w1 approve it", "UID:1", "w_1", &"w".repeat(254)] {
             assert_eq!(said(node, None, "w1"), "");
         }
+    }
+
+    #[test]
+    fn a_request_with_the_usage_of_a_client_cannot_be_approved() {
+        let mut request = request("w1", None, "w1");
+        request["spec"]["usages"] = json!(["digital signature", "server auth"]);
+        assert!(shown_names(&request).is_ok());
+        request["spec"]["usages"][0] = json!("client auth");
+        assert!(shown_names(&request).is_err());
     }
 
     #[test]

@@ -56,6 +56,7 @@ fn healthz(access: &Access, timeout: Duration) -> Option<Check> {
         None if answer.is_ok() => Some(format!(
             "another program may have answered at its port {port}"
         )),
+        None if listener::is_held(at) => Some(format!("a program holds its port {port}")),
         _ => None,
     };
     if let Some(why) = unchecked {
