@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use tempfile::TempDir;
 
 use crate::cases;
-use crate::harness::{self, Node, Ran};
+use crate::harness::{self, Node, Ran, other};
 
 const CA: &str = "/etc/kubernetes/pki/ca.crt";
 const SIGNING: &str = "/etc/kubernetes/pki/ca-signing.crt";
@@ -159,7 +159,7 @@ fn a_ca_that_is_a_minute_old_can_be_replaced() {
     let setup = Setup::bare("p256");
     let later = "date -u -d \"$(openssl x509 -in ca.crt -noout -startdate | cut -d= -f2) + 1 minute\" +%FT%TZ";
     let pki = setup.node.path("/etc/kubernetes/pki");
-    let now = harness::other("sh", &["-ec", later], &pki).exits(0).stdout;
+    let now = other("sh", &["-ec", later], &pki).exits(0).stdout;
     let begin = ["--now", now.trim(), "--yes", "ca", "rotate", "begin"];
     let dir = setup.dir();
     setup
@@ -487,6 +487,30 @@ fn rotate_begin_refuses_to_replace_an_intermediate_ca() {
         .run(&words)
         .exits(5)
         .says("is an intermediate CA: the CA above it has to issue the new one");
+}
+
+/// kube-apiserver 1.37 exits with each of these.
+#[test]
+fn a_key_for_tokens_that_kubernetes_refuses_is_neither_made_nor_passed() {
+    for change in [
+        "openssl genpkey -algorithm ed25519 -out sa.key; openssl pkey -in sa.key -pubout -out sa.pub",
+        "sed -i 's/EC PRIVATE/RSA PRIVATE/' sa.key",
+    ] {
+        let node = Node::real("p256", "fresh");
+        let out = node.root.with_file_name("new").display().to_string();
+        node.run(&[
+            "sa",
+            "rotate",
+            "begin",
+            "--key-algorithm=ed25519",
+            "--out",
+            &out,
+            "--yes",
+        ])
+        .exits(2);
+        other("sh", &["-ec", change], &node.path("/etc/kubernetes/pki")).exits(0);
+        node.run(&["verify"]).exits(3).prints("sa lacks a key");
+    }
 }
 
 #[test]

@@ -54,13 +54,15 @@ shown() {
 }
 
 # In a unit of its own, the run does not end with the login session. A scope needs no system bus, which any user can fill.
+# The next call waits for the lock, because a daemon that a layout restarts can stay in the scope.
 rescue='program=$1 operator=$2 ticket=$3
 shift 3
 service() { "$@"; }
 if [ -d /run/systemd/system ]; then
-	await() { while systemctl is-active rescue-kit.service rescue-kit.scope | grep -q ^activ; do sleep 1; done; }
-	service() { await && systemd-run --quiet --collect --scope --unit=rescue-kit.scope "$@"; }
-	await
+	while systemctl is-active rescue-kit.service | grep -q ^activ; do sleep 1; done
+	umask 077
+	flock /run/rescue-kit-nodes.lock true
+	service() { systemd-run --quiet --collect --scope flock --close /run/rescue-kit-nodes.lock "$@"; }
 fi
 export "RESCUE_KIT_OPERATOR=$operator" "RESCUE_KIT_TICKET=$ticket"
 if "$program" runs list | grep -q " unfinished "; then

@@ -207,6 +207,10 @@ fn begin(context: &Context, args: &CaBegin) -> Result<Exit, Failure> {
 fn begin_pairs(context: &Context, name: Option<&str>, out: &Path) -> Result<Exit, Failure> {
     let target = context.target()?;
     let algorithm = algorithm(name)?;
+    if let Some(unfit) = algorithm.as_ref().filter(|named| !named.signs_tokens()) {
+        let text = format!("Kubernetes signs no tokens with {unfit} keys");
+        return Err(Failure::usage(text, "--key-algorithm ecdsa-p256"));
+    }
     ask_to_begin(context, out)?;
     let made = rotate::begin_pair_rotation(&target, algorithm.as_ref(), out)?;
     Ok(report_new(context, &made))

@@ -21,6 +21,7 @@ use crate::cli::terminal::question::Reply;
 use crate::cli::terminal::{stderr, stdout};
 use crate::host::clock::Stopwatch;
 use crate::node::inventory::Inventory;
+use crate::node::live_state::Outcome;
 use crate::node::location::Place;
 use crate::ops::failure::RescueError;
 use crate::ops::rescue;
@@ -31,9 +32,9 @@ use crate::ops::target::Target;
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::AuditKey;
 use crate::pki::name::{printable_path, quoted, quoted_path};
-use crate::plan::Plan;
 use crate::plan::diff::{self, Diff};
 use crate::plan::step::{Commit, Remaining, StepId};
+use crate::plan::{Plan, Policy};
 use crate::report::{self, text};
 use crate::verify::verdict::{Verdict, Word, judge};
 use crate::verify::{self, Verification};
@@ -119,9 +120,12 @@ pub(super) fn done_elsewhere(
     context: &Context,
     target: &Target,
     inventory: &Inventory,
-    is_part: bool,
+    policy: &Policy,
 ) -> Exit {
-    without_run(context, target, inventory, is_part, &[], true)
+    let mut checks = verify::verify(inventory).checks.into_iter();
+    let is_left_out = checks
+        .all(|check| !matches!(check.outcome, Outcome::Fail(_)) || !policy.selects(&check.subject));
+    without_run(context, target, inventory, is_left_out, &[], true)
 }
 
 fn without_run(
@@ -135,7 +139,12 @@ fn without_run(
     let of_copy = || (!is_part).then(|| verify::verify(inventory));
     let seen = verify::of_running(inventory).or_else(of_copy);
     let verdict = seen.map(|seen| judge(&seen, inventory, &target.profile, None));
-    let broken = verdict.filter(|verdict| verdict.word == Word::DoesNotWork);
+    // Then nobody knows whether a component still has to be restarted.
+    let is_hidden = inventory
+        .live
+        .iter()
+        .any(|live| live.hiding().next().is_some());
+    let broken = verdict.filter(|verdict| verdict.word == Word::DoesNotWork || is_hidden);
     if context.json() {
         let payload = Report {
             verdict: broken.as_ref(),

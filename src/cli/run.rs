@@ -126,12 +126,7 @@ fn after_controller(
 ) -> Result<Result<Exit, RescueError>, Failure> {
     let (inventory, plan) = controller::rest(target, before, policy)?;
     if plan.is_empty() {
-        return Ok(Ok(done_elsewhere(
-            context,
-            target,
-            &inventory,
-            policy.is_narrowed(),
-        )));
+        return Ok(Ok(done_elsewhere(context, target, &inventory, policy)));
     }
     // The Secrets have changed since the first plan was shown.
     consent(context, &inventory, &plan)?;

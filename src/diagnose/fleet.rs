@@ -29,9 +29,13 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// Drops what no comparison needs. A list of empty texts takes ten times its size in memory.
+    /// Drops what no comparison needs, and shortens what is shown. A list of empty texts takes ten times its size in memory.
     fn without_lists(mut self) -> Self {
+        for noted in &mut self.findings {
+            noted.text = format!("{:.1000}", noted.text);
+        }
         for row in &mut self.certificates {
+            row.id = format!("{:.300}", row.id);
             (row.sans, row.missing_sans, row.advised_sans, row.defects) = Default::default();
         }
         self

@@ -61,7 +61,7 @@ fn runs_soundly(consumer: &Consumer, only: Option<&String>, inventory: &Inventor
     let ids = ids.filter(|id| only.is_none_or(|only| only == *id));
     let mut leaves = ids.filter_map(|id| inventory.credential(id));
     let live = inventory.live.as_ref();
-    live.is_some_and(|live| live.identity(&consumer.id).is_some())
+    live.is_some_and(|live| live.may_run(consumer))
         && cas.all(|ca| ca.not_after > inventory.at)
         && leaves.all(|leaf| {
             let defects = defect::of_credential(leaf, inventory, RenewBefore::USUAL);

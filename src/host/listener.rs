@@ -105,12 +105,19 @@ pub fn has_free_ports() -> bool {
         && !connected.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }
 
-/// Who listens at this address, or else at another one with its port; `None` if nobody does. A user comes before a service, such as a
-/// load balancer.
+/// Who listens at this address, or, unless a socket holds it without listening, at another one with its port; `None` if nobody does. A user
+/// comes before a service, such as a load balancer.
 pub fn on_port(at: SocketAddr) -> Option<Listener> {
     let tables = tables();
     let all = tables.iter().flat_map(|table| listening(table, at.port()));
-    let (_, socket, uid) = all.max_by_key(|(ip, _, uid)| (answers(*ip, at), *uid))?;
+    // Beside a socket for IPv4, one at `[::]` is for IPv6 only.
+    let (ip, socket, uid) = all.max_by_key(|(ip, _, uid)| {
+        let is_it = answers(*ip, at);
+        (is_it, is_it && *ip != Ipv6Addr::UNSPECIFIED, *uid)
+    })?;
+    if !answers(ip, at) && !at.ip().is_unspecified() && is_held(at) {
+        return None;
+    }
     let end = Instant::now() + SEARCH;
     let processes = fs::read_dir("/proc").ok()?.flatten();
     // A user can pass his socket to a service, which is not to blame.
@@ -245,6 +252,9 @@ mod tests {
         let other = SocketAddr::from(([127, 0, 0, 2], port));
         assert_eq!((is_held(every), is_held(other)), (true, false));
         assert_eq!(on_port(every), None);
+        let balancer = std::net::TcpListener::bind(other).unwrap();
+        assert_eq!(on_port(SocketAddr::new(local.ip(), port)), None);
+        drop(balancer);
         drop(holder);
         assert!(soon(|| !is_held(every)));
     }

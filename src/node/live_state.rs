@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::node::location::Observed;
+use crate::node::profile::{Consumer, RestartKind};
 use crate::pki::digest::Digest;
 use crate::pki::utc::Utc;
 
@@ -310,6 +311,21 @@ impl Live {
     /// The identity of a component's process; `None` if the component does not run.
     pub fn identity(&self, id: &str) -> Option<&Identity> {
         self.consumer(id)?.identity.present()
+    }
+
+    /// Whether a component runs, or systemd or the container runtime does not say. A user can keep both from answering.
+    pub fn may_run(&self, consumer: &Consumer) -> bool {
+        match self.consumer(&consumer.id).map(|seen| &seen.identity) {
+            Some(Observed::Present(_)) => true,
+            Some(Observed::Unknown(_)) => !matches!(consumer.restart, RestartKind::Command(_)),
+            Some(Observed::Absent) | None => false,
+        }
+    }
+
+    /// The obstacles that hide which components run, and since when.
+    pub fn hiding(&self) -> impl Iterator<Item = &Obstacle> {
+        let all = self.obstacles.iter();
+        all.filter(|one| matches!(one.kind, ObstacleKind::Runtime | ObstacleKind::Systemd))
     }
 
     /// The obstacles that forbid a restart.

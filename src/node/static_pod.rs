@@ -318,10 +318,14 @@ pub fn pod_settings(text: &[u8]) -> Result<Settings, ManifestError> {
 /// The words of a container's command, or of the script that it gives to a shell: `sh -c "exec etcd --name=cp1"`.
 fn words(container: &Container) -> Vec<String> {
     let words = container.command.iter().chain(&container.args);
-    let variables = container.env.iter();
-    let variables = variables.filter_map(|one| Some((one.name.as_str(), one.value.as_deref()?)));
-    let variables = variables.collect();
-    let mut room = MOST_EXPANDED;
+    let (mut variables, mut room) = (BTreeMap::new(), MOST_EXPANDED);
+    // A value can use the variables before it.
+    for Variable { name, value } in &container.env {
+        let value = value
+            .as_ref()
+            .map(|value| expanded(value, &variables, &mut room));
+        variables.extend(value.map(|value| (name.as_str(), value)));
+    }
     let words: Vec<String> = words
         .map(|word| expanded(word, &variables, &mut room))
         .collect();
@@ -338,12 +342,12 @@ fn words(container: &Container) -> Vec<String> {
 }
 
 /// Replaces each `$(NAME)` by that variable, once, as the kubelet does. Leaves those that no longer fit into `room` bytes.
-fn expanded(word: &str, variables: &BTreeMap<&str, &str>, room: &mut usize) -> String {
+fn expanded(word: &str, variables: &BTreeMap<&str, String>, room: &mut usize) -> String {
     let mut parts = word.split("$(");
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let known = part.split_once(')');
-        let known = known.and_then(|(name, rest)| Some((*variables.get(name)?, rest)));
+        let known = known.and_then(|(name, rest)| Some((variables.get(name)?.as_str(), rest)));
         match known.filter(|(value, _)| value.len() <= *room) {
             Some((value, rest)) => {
                 *room -= value.len();
@@ -490,6 +494,12 @@ fn on_host(value: &str, mounts: &Mounts) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_variable_uses_those_before_it() {
+        let pod = "spec: {containers: [{command: [x, --a=$(B)$(C)], env: [{name: A, value: /a}, {name: B, value: $(A)/b}]}]}";
+        assert_eq!(pod_flags(pod.as_bytes()).unwrap()[0].1, "/a/b$(C)");
+    }
 
     #[test]
     fn flags_are_those_of_the_component_as_kubernetes_starts_it() {

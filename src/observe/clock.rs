@@ -23,7 +23,11 @@ pub(super) fn facts(
 ) -> Result<ClockFacts, StoreError> {
     let mut witnesses = Vec::new();
     witnesses.extend(newest_file(reader));
-    witnesses.extend(newest_certificate(authorities, credentials));
+    witnesses.extend(newest_certificate(
+        authorities,
+        credentials,
+        disk.has_secrets(),
+    ));
     let wal = facts
         .first("flag:etcd:data-dir")
         .map_or("/var/lib/etcd", |fact| &fact.value);
@@ -63,9 +67,12 @@ fn newest_file(reader: &Reader) -> Option<Witness> {
 fn newest_certificate(
     authorities: &[AuthorityState],
     credentials: &[CredentialState],
+    has_secrets: bool,
 ) -> Option<Witness> {
     // Whoever can write one file or Secret can put a certificate with any date there.
-    let own = authorities.iter().filter(|ca| !ca.may_be_planted);
+    let own = authorities
+        .iter()
+        .filter(|ca| !ca.may_be_planted && (!has_secrets || ca.pairs() == Some(true)));
     let cas = own.clone().filter_map(|a| Some((&a.id, a.cert()?)));
     let is_signed = |leaf: &&CredentialState| {
         leaf.anchor.is_some() && !leaf.may_be_planted && own.clone().any(|ca| ca.id == leaf.signer)

@@ -421,7 +421,8 @@ pub(super) fn from_host(reader: &Reader, facts: &mut Facts) -> Result<(), StoreE
         let text = String::from_utf8_lossy(&name);
         let mut lines = text.lines().map(str::trim);
         let name = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
-        if let Some(name) = name.filter(|name| !name.contains(char::REPLACEMENT_CHARACTER)) {
+        let is_odd = |c: char| c.is_whitespace() || c == char::REPLACEMENT_CHARACTER;
+        if let Some(name) = name.filter(|name| !name.contains(is_odd)) {
             facts.add("fact:hostname", name.to_lowercase(), "/etc/hostname");
         }
     }

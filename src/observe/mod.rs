@@ -843,7 +843,9 @@ fn key_pairs(
             _ => reader.public(&public_path)?,
         };
         let is_odd = |path: &Path| reader.is_odd(path);
-        if is_odd(&private_path) || is_odd(&public_path) {
+        let text = reader.bytes(&private_path)?;
+        let is_unfit = text.present().is_some_and(|text| is_unfit_for_tokens(text));
+        if is_unfit || is_odd(&private_path) || is_odd(&public_path) {
             private = Observed::Unknown(FORM.to_owned());
         }
         all.push(KeyPairState {
@@ -857,6 +859,19 @@ fn key_pairs(
         });
     }
     Ok(all)
+}
+
+/// Whether the API server exits with this key for tokens. It parses the key as its PEM label says (client-go, `keyutil.ParsePrivateKeyPEM`).
+fn is_unfit_for_tokens(text: &[u8]) -> bool {
+    PrivateKey::from_pem(text).is_ok_and(|key| {
+        let written = key.to_pem();
+        let end = written.lines().last().unwrap_or_default().as_bytes();
+        let has_label = text.windows(end.len()).any(|line| line == end);
+        !has_label
+            || key
+                .algorithm()
+                .is_some_and(|algorithm| !algorithm.signs_tokens())
+    })
 }
 
 /// The file with the key pair's public key. The API server may accept further keys in other files.

@@ -264,7 +264,9 @@ impl<'a> Reader<'a> {
         // A key that is part of a configuration is indented or quoted.
         let begins_key = |line: &[u8]| line.starts_with(b"-----") && pem::key_lines(line) > 0;
         Ok(match self.bytes(path)? {
-            Observed::Present(text) if text.split(|byte| *byte == b'\n').any(begins_key) => {
+            Observed::Present(text)
+                if text.split(|byte| b"\r\n".contains(byte)).any(begins_key) =>
+            {
                 Observed::Unknown("is a private key".to_owned())
             },
             other => other,

@@ -11,7 +11,6 @@ use crate::diagnose::remedy::Remedy;
 use crate::host::fs::Disk;
 use crate::node::inventory::Inventory;
 use crate::node::kubeconfig::{Kubeconfig, Material};
-use crate::node::live_state::ObstacleKind;
 use crate::node::location::{Blob, Observed, Place};
 use crate::node::profile::Profile;
 use crate::pki::cert::Cert;
@@ -58,12 +57,9 @@ pub fn of_files(inventory: &Inventory, profile: &Profile, files: &[Returning]) -
         let authority = inventory.authority(id);
         expired.contains(id) || authority.is_some_and(|one| expired.contains(&one.id))
     };
-    // Any user can keep systemd from saying which units run.
-    let mut obstacles = live.obstacles.iter();
-    let is_blind = obstacles.any(|obstacle| obstacle.kind == ObstacleKind::Systemd);
     let consumers = profile.consumer.iter();
     let stops = consumers
-        .filter(|one| one.uses.keys().any(uses) && (is_blind || live.identity(&one.id).is_some()))
+        .filter(|one| one.uses.keys().any(uses) && live.may_run(one))
         .map(|one| one.id.clone());
     let stops: Vec<String> = stops.collect();
     (!stops.is_empty()).then_some(Outage { expired, stops })

@@ -713,8 +713,7 @@ fn reject(
         operator: None,
     };
     let begun = run.append(back).map_err(ApplyError::Run);
-    let undone =
-        begun.and_then(|()| apply::drive(&mut run, &uninterrupted(context), Direction::Back));
+    let undone = begun.and_then(|()| drive_back(&mut run, context));
     if let Err(source) = undone {
         let remedy = Box::new(outage::way_on(&name, &run, &target.disk, target.look.now));
         return RescueError::Stuck {
@@ -789,7 +788,7 @@ fn undo(
     }
     let is_rolled_back = apply::foreign_changes(&run, &target.disk)
         .is_ok_and(|places| places.is_empty())
-        && apply::drive(&mut run, &uninterrupted(context), Direction::Back).is_ok();
+        && drive_back(&mut run, context).is_ok();
     let hint = cause_hint(&source);
     if !is_rolled_back {
         let remedy = Box::new(way_on(&run).after(&hint));
@@ -813,6 +812,17 @@ fn undo(
     } else {
         RescueError::Failed { run: name, source }
     }
+}
+
+/// Rolls a failed run back. If a component cannot be stopped or started, no file is half-way, and the kubelet must not stay paused: the
+/// cluster would evict its pods.
+fn drive_back(run: &mut Run, context: &ApplyContext) -> Result<(), ApplyError> {
+    let undone = apply::drive(run, &uninterrupted(context), Direction::Back);
+    if matches!(undone, Err(ApplyError::Converge(_))) {
+        // If the kubelet cannot be started, `resume` starts it.
+        apply::release(run, &uninterrupted(context)).unwrap_or_default();
+    }
+    undone.map(drop)
 }
 
 /// What to do about the cause of a failed step; empty if not known.

@@ -95,7 +95,8 @@ pub(super) fn plan(
     if policy.restart == Restart::Never {
         return Restarts::default();
     }
-    if let Some(waits) = blocked_start(changed, inventory, live, profile) {
+    let waits = blocked_start(changed, inventory, live, profile);
+    if let Some(waits) = waits.or_else(|| blocked_proof(changed, inventory, live, profile)) {
         return Restarts {
             waits: Some(waits),
             ..Restarts::default()
@@ -274,6 +275,39 @@ fn blocked_start(
         command: Some(format!("rescue-kit csr generate --out DIR --only {broken}")),
         why: format!(
             "would exit, because {broken} is left out; renew it here, or where its CA's key is"
+        ),
+    })
+}
+
+/// Why no restart could be proved: the API server does not work, and this plan leaves out a broken certificate with which it or etcd
+/// serves or is asked. The run would never end, and keep the one that brings that certificate from beginning.
+fn blocked_proof(
+    changed: &[String],
+    inventory: &Inventory,
+    live: &Live,
+    profile: &Profile,
+) -> Option<Remaining> {
+    let server = profile
+        .with_role(Role::ApiServer)
+        .filter(|_| !is_ready(live))?;
+    let both = profile.with_role(Role::Etcd).into_iter().chain([server]);
+    let mut needed = both.flat_map(|consumer| {
+        let ports = consumer.serves.iter().filter(|port| !port.by_name);
+        ports
+            .filter_map(|port| port.credential.as_ref())
+            .chain(&consumer.ask)
+    });
+    let broken = needed.find(|id| {
+        inventory.credential(id).is_some_and(|credential| {
+            let defects = defect::of_credential(credential, inventory, RenewBefore::Expired);
+            !credential.external && !changed.contains(id) && defect::status(&defects) != Status::Ok
+        })
+    })?;
+    Some(Remaining {
+        consumer: server.id.clone(),
+        command: Some("rescue-kit run".to_owned()),
+        why: format!(
+            "cannot work while {broken} is left out, so nothing was restarted; renew that, or install its answer, then"
         ),
     })
 }

@@ -11,7 +11,7 @@ use crate::diagnose::finding::{self, Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
 use crate::node::facts::UNUSABLE;
 use crate::node::inventory::{AuthorityState, Inventory, Scope};
-use crate::node::live_state::{Check, CheckKind, ObstacleKind, Outcome};
+use crate::node::live_state::{Check, CheckKind, Obstacle, ObstacleKind, Outcome};
 use crate::node::profile::Profile;
 use crate::plan::Plan;
 use crate::plan::step::Slot;
@@ -84,20 +84,7 @@ pub fn judge(
         .iter()
         .filter_map(|check| judge.reason(check))
         .collect();
-    if verification.scope == Scope::Local {
-        // A component that waits for a quorum is excused, but it could not start then either if another program has its port.
-        reasons.extend(judge.obstacles(ObstacleKind::Port, Concern::Node));
-    }
-    // Any user can keep systemd busy. Without its word, a component must have shown that it runs.
-    let signs_of_life = [CheckKind::Health, CheckKind::Heartbeat, CheckKind::Readyz];
-    let mut checks = verification.checks.iter();
-    let is_alive = checks.any(|check| signs_of_life.contains(&check.kind) && check.passed());
-    let concern = if is_alive {
-        Concern::Unseen
-    } else {
-        Concern::Node
-    };
-    reasons.extend(judge.obstacles(ObstacleKind::Systemd, concern));
+    reasons.extend(obstacles(verification, inventory));
     reasons.extend(verification.has_lost_quorum.then(lost_quorum));
     reasons.extend(judge.remarks());
     reasons.extend(judge.manifests());
@@ -130,6 +117,38 @@ pub fn judge(
         scope: verification.scope,
         reasons,
     }
+}
+
+/// The obstacles for which no check fails.
+fn obstacles(verification: &Verification, inventory: &Inventory) -> Vec<Reason> {
+    let Some(live) = &inventory.live else {
+        return Vec::new();
+    };
+    // A component that waits for a quorum is excused, but it could not start then either if another program has its port.
+    let is_local = verification.scope == Scope::Local;
+    let taken = live
+        .obstacles
+        .iter()
+        .filter(|one| is_local && one.kind == ObstacleKind::Port);
+    // If nothing says what runs, a component must have shown that it does.
+    let signs_of_life = [CheckKind::Health, CheckKind::Heartbeat, CheckKind::Readyz];
+    let mut checks = verification.checks.iter();
+    let is_alive = checks.any(|check| signs_of_life.contains(&check.kind) && check.passed());
+    let of_hidden = if is_alive {
+        Concern::Unseen
+    } else {
+        Concern::Node
+    };
+    let all = taken
+        .map(|one| (one, Concern::Node))
+        .chain(live.hiding().map(|one| (one, of_hidden)));
+    let reason = |(obstacle, concern): (&Obstacle, Concern)| Reason {
+        concern,
+        subject: obstacle.subject.clone(),
+        text: obstacle.text.clone(),
+        remedy: obstacle.hint.clone().into(),
+    };
+    all.map(reason).collect()
 }
 
 fn lost_quorum() -> Reason {
@@ -179,17 +198,6 @@ impl Judge<'_> {
             subject: finding.subject.clone(),
             text: finding.text.clone(),
             remedy: finding.remedy.clone(),
-        })
-    }
-
-    fn obstacles(&self, kind: ObstacleKind, concern: Concern) -> impl Iterator<Item = Reason> {
-        let obstacles = self.inventory.live.iter().flat_map(|live| &live.obstacles);
-        let of_kind = obstacles.filter(move |obstacle| obstacle.kind == kind);
-        of_kind.map(move |obstacle| Reason {
-            concern,
-            subject: obstacle.subject.clone(),
-            text: obstacle.text.clone(),
-            remedy: obstacle.hint.clone().into(),
         })
     }
 

@@ -1211,9 +1211,12 @@ fn a_directory_that_becomes_a_users_after_the_check_brings_no_new_ca() {
 
 #[test]
 fn a_stick_in_the_place_of_the_backups_gets_no_plain_one() {
-    let script = r#"mkdir -p state/backups; mount --bind stick state/backups
-        refused 'is on a removable disk' --state-dir "$PWD/state" backup create
-        [ "$(ls -A stick)" = lost+found ]"#;
+    let script = r#"state=root/var/lib/rescue-kit
+        for words in 'backups backup create' 'runs run --all --yes' 'requests csr generate --all --out asked'; do
+            set -- $words; mkdir -p $state/$1; mount --bind stick $state/$1; rk inspect >/dev/null
+            at=$1; shift; refused 'is on a removable disk' "$@"; umount $state/$at
+        done
+        [ -z "$(find stick/ -type f)" ]"#;
     with_stick("ext4", script);
 }
 
@@ -1227,10 +1230,33 @@ fn no_secret_is_taken_from_a_stick_by_a_descriptor() {
 }
 
 #[test]
-fn an_earlier_answer_brings_no_name_that_was_taken_back() {
-    let script = r#"rk csr generate --all --only apiserver --out first --san wrong.example
-        rk csr sign first --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
-        rk --now "$(date -ud '+5 seconds' +%FT%TZ)" csr generate --all --only apiserver --out second; cp first/apiserver.crt second
-        refused 'no longer asks for wrong.example' csr install second --yes"#;
+fn an_answer_to_an_earlier_request_is_named() {
+    let script = r#"for key in new reuse; do
+            rk csr generate --all --only apiserver --key $key --out first --san wrong.example
+            rk csr sign first --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+            rk csr install first --check 2>&1 | grep 'earlier answers' && exit 1
+            rk --now "$(date -ud '+5 seconds' +%FT%TZ)" csr generate --all --only apiserver --key $key --out second; cp first/apiserver.crt second
+            rk csr install second --check --quiet 2>&1 | grep 'earlier answers'
+            rm -r first second root/var/lib/rescue-kit
+        done"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_waiting_request_without_a_key_of_its_own_is_not_pruned() {
+    let script = r#"rk csr generate --all --only apiserver --key reuse --out asked
+        rk csr sign asked --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+        rk runs prune; rk csr install asked --yes
+        rk runs prune --keep 0; [ -z "$(ls root/var/lib/rescue-kit/requests)" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_answer_of_an_abandoned_run_is_not_installed_again() {
+    let script = r#"rk csr generate --all --only apiserver --out asked
+        rk csr sign asked --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"; rk csr install asked --yes
+        run=$(echo root/var/lib/rescue-kit/runs/*); sed -i '$d' "$run/journal.jsonl"; rk runs abandon "${run##*/}" --yes
+        rk run --all --only apiserver --yes
+        refused 'was installed before' csr install asked --yes"#;
     with_stick("ext4", script);
 }

@@ -12,7 +12,7 @@ const PROGRAMS: [(&str, &str); 3] = [
     (
         "ssh",
         r#"[ ! /dev/stdin -ef keyboard ] || rm keyboard; printf '\302'>&2; for line; do :; done
-        case $line in *umask*) printf '\033[8m' ;; esac; exec sh -c "$line""#,
+        case $line in *exchange*) printf '\033[8m' ;; esac; exec sh -c "$line""#,
     ),
     ("systemctl", "exit 3"),
     (

@@ -28,6 +28,18 @@ fn d_expired_leaves_of_etcd_alone_are_renewed() {
 }
 
 #[test]
+fn a_run_that_leaves_out_the_login_to_etcd_ends_and_the_next_one_revives_the_node() {
+    let lab = ControlPlane::one();
+    lab.lab("expire", &[]);
+    lab.lab("power-cycle", &[]);
+    lab.assert_down("cp1");
+    let (code, said) = lab.json("cp1", &["run", "--yes", "--skip", "apiserver-etcd-client"]);
+    assert_eq!(code, 0, "{said:#}");
+    assert_eq!(replaced(&lab.rescue("cp1")).len(), 2);
+    lab.assert_recovered("cp1");
+}
+
+#[test]
 fn e_an_expired_front_proxy_client_is_renewed_without_a_restart() {
     let lab = ControlPlane::one();
     lab.lab("expire", &["--", "-only", "front-proxy-client"]);

@@ -264,7 +264,9 @@ fn a_node_does_not_work_if_neither_systemd_nor_a_component_says_so() {
     assert!(!verdict.achieved, "{verdict:?}");
     // Nor do expired certificates come back then.
     let layout = profile(&seen);
-    seen.live.as_mut().unwrap().consumers.clear();
+    for component in &mut seen.live.as_mut().unwrap().consumers {
+        component.identity = Observed::Unknown(String::new());
+    }
     let leaf = seen.credential("kubelet-client").unwrap().clone();
     seen.at = leaf.cert().unwrap().not_after.plus(1);
     let file = (
@@ -272,6 +274,19 @@ fn a_node_does_not_work_if_neither_systemd_nor_a_component_says_so() {
         leaf.cert().unwrap().to_pem().into_bytes().into(),
     );
     assert!(crate::ops::outage::of_files(&seen, &layout, &[file]).is_some());
+}
+
+#[test]
+fn nothing_is_restarted_while_a_certificate_is_left_out_that_the_proof_needs() {
+    let seen = recorded("live-dead");
+    for (skip, restarts) in [("apiserver-etcd-client", false), ("scheduler.conf", true)] {
+        let policy = Policy {
+            skip: vec![skip.to_owned()],
+            ..Policy::default()
+        };
+        let plan = plan::plan(&seen, &profile(&seen), &policy).unwrap();
+        assert_eq!(plan.phases.converge.is_empty(), !restarts, "{skip}");
+    }
 }
 
 /// Its server would get any file that it names as the token, and could claim to have revoked an access.

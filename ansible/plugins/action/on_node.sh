@@ -13,7 +13,7 @@ trap 'cd / && rm -rf "$here"' EXIT
 # Some shells skip that if a signal ends them.
 trap 'exit 129' HUP INT TERM
 mkdir -p work audits
-is_running() { systemctl is-active rescue-kit.service rescue-kit.scope | grep -q '^activ'; }
+is_running() { systemctl is-active rescue-kit.service | grep -q '^activ'; }
 
 if [ "$how" = service ] && [ -d /run/systemd/system ]; then
 	# The service of an earlier task may still run, if that lost its connection.

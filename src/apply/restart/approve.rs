@@ -162,7 +162,8 @@ fn why_not(request: &Value, typed: &NamedRequest, of_control_planes: &[San]) -> 
         return Some(format!("it also asks for {other}"));
     }
     let is_taken = |name: &&San| of_control_planes.iter().any(|own| own.covers(name));
-    let taken = names.iter().find(is_taken)?;
+    // Also those that were only typed: with the address of a control plane, the node is one, whose name it may ask for alone.
+    let taken = names.iter().chain(&typed.names).find(is_taken)?;
     Some(format!(
         "{taken} is a name of a control plane, where --approve-serving approves it"
     ))
@@ -197,7 +198,8 @@ mod tests {
 
     fn why(user: &str, group: &str, sans: &[San]) -> Option<String> {
         let text = serving::tests::text(user, group, sans);
-        let request = json!({ "spec": { "request": STANDARD.encode(&text) } });
+        let request =
+            json!({ "spec": { "request": STANDARD.encode(&text), "usages": serving::USAGES } });
         let mut facts = Facts::default();
         facts.add("fact:addresses", "10.0.0.1", "");
         facts.add("fact:hostname", "cp1.lab", "");
@@ -228,6 +230,23 @@ mod tests {
         ] {
             assert!(why(name).is_some(), "{name}");
         }
+    }
+
+    #[test]
+    fn no_name_is_approved_for_a_node_with_the_address_of_a_control_plane() {
+        let text = "00000000-0000-0000-0000-000000000000=w1,10.0.0.2";
+        let request = serving::tests::request("w1", None, "w1");
+        let why = |taken| {
+            why_not(
+                &request,
+                &NamedRequest::parse(text).unwrap(),
+                &[San::parse(taken).unwrap()],
+            )
+        };
+        assert_eq!(
+            (why("10.0.0.1").is_some(), why("10.0.0.2").is_some()),
+            (false, true)
+        );
     }
 
     #[test]

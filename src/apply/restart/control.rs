@@ -31,9 +31,10 @@ impl ProcessController<'_> {
                 if self.manifest(consumer).is_ok() {
                     self.put_back(consumer)?;
                 }
-                let removed = self.remove_pod(consumer, name);
+                // If neither way works, the runtime is the first cause.
+                let otherwise = |first| self.cycle_manifest(consumer).or(Err(first));
                 done.seen
-                    .push(removed.or_else(|_| self.cycle_manifest(consumer))?);
+                    .push(self.remove_pod(consumer, name).or_else(otherwise)?);
             },
             RestartKind::Systemd(unit) => {
                 let shown =

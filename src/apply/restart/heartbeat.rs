@@ -33,7 +33,10 @@ impl ProcessController<'_> {
             every: INTERVAL,
         };
         let asked = self.wait(&wait, || match worker::own_lease(&self.access(), ANSWER) {
-            Ok(lease) if cluster::renewed_ns(&lease).is_some_and(|at| at > since) => {
+            Ok(lease)
+                if cluster::renewed_ns(&lease).is_some_and(|at| at > since)
+                    && cluster::why_silent(&lease, clock::system_now()).is_none() =>
+            {
                 Ok("the kubelet renews its lease".to_owned())
             },
             Err(Unseen::Unasked(why)) if watch.elapsed() > SILENT => Ok(format!(

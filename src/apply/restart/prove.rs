@@ -69,20 +69,15 @@ impl ProcessController<'_> {
             by: self.until(Duration::from_secs(seconds.into())),
             every: TICK,
         };
-        let reloaded = self.wait(&wait, || self.serves_files(consumer));
-        reloaded.is_err_and(|why| self.needs_restart(consumer, &why))
-    }
-
-    /// Whether to restart a component that does not serve its files.
-    fn needs_restart(&self, consumer: &Consumer, stopped: &Stopped) -> bool {
-        let is_stalled = matches!(
-            stopped,
-            Stopped::Failed {
-                why: GateError::Stalled(_),
-                ..
-            }
-        );
-        !quorum::must_keep_running(consumer, self.inventory, self.profile, is_stalled)
+        // Also if it answers again: a server without free descriptors could not open its files, and tries again later.
+        let mut was_stalled = false;
+        let reloaded = self.wait(&wait, || {
+            let seen = self.serves_files(consumer);
+            was_stalled |= matches!(seen, Err(GateError::Stalled(_)));
+            seen
+        });
+        reloaded.is_err()
+            && !quorum::must_keep_running(consumer, self.inventory, self.profile, was_stalled)
     }
 
     /// Whether this is a working member of etcd while another one is down. The plan would have refused to restart it.

@@ -61,10 +61,7 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
     }
     // Another relative path is below the root, which may well be a removable disk.
     if live || state_dir.is_absolute() {
-        let at = Path::new("/").join(state_dir);
-        refuse_foreign_state(&at)?;
-        // An operator may mount a stick where backups go.
-        refuse_foreign_state(&at.join("backups"))?;
+        refuse_foreign_state(&Path::new("/").join(state_dir))?;
     }
     Ok(Choice {
         root: global.root.clone(),
@@ -268,6 +265,7 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
             let hint = error.hint().unwrap_or("rescue-kit ca export --out DIR");
             Failure::new(Exit::Refused, text, hint)
         })?;
+        refuse_crowded(&path, &chain)?;
         given.insert(
             id.clone(),
             Given {
@@ -287,6 +285,20 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
         return Err(Failure::usage(text, "rescue-kit ca export --out DIR"));
     }
     Ok(given)
+}
+
+/// Refuses the file of a CA with countless certificates. Each may be checked with each other, and gets into plans.
+pub fn refuse_crowded(path: &Path, certs: &[Cert]) -> Result<(), Failure> {
+    const MOST: usize = 50;
+    if certs.len() <= MOST {
+        return Ok(());
+    }
+    let text = format!("{} has more than {MOST} certificates", path.display());
+    Err(Failure::new(
+        Exit::Refused,
+        text,
+        "keep only the CA and its issuers in it",
+    ))
 }
 
 /// Refuses a directory for which `sha256sum -- *.ENDING` can print the lines of other files: busybox does not escape a newline in a name,

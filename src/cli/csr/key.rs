@@ -15,9 +15,6 @@ use crate::pki::key::PrivateKey;
 use crate::pki::name::quoted_path;
 use crate::pki::pem;
 
-/// The most certificates in `--ca-cert`. Each may have to be checked with each other.
-const MOST_CERTIFICATES: usize = 50;
-
 pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Failure> {
     let unusable = |error: &dyn std::error::Error, hint: &str| {
         let text = format!("{} {error}", args.ca_cert.display());
@@ -28,14 +25,7 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
     let text = config::bounded(&args.ca_cert, 1 << 20)?;
     let certs = Cert::all_from_pem(&text)
         .map_err(|error| unusable(&error, "name the CA's certificate in PEM: --ca-cert FILE"))?;
-    if certs.len() > MOST_CERTIFICATES {
-        let text = format!(
-            "{} has more than {MOST_CERTIFICATES} certificates",
-            args.ca_cert.display()
-        );
-        let hint = "keep only the CA and its issuers in it";
-        return Err(Failure::new(Exit::Refused, text, hint));
-    }
+    config::refuse_crowded(&args.ca_cert, &certs)?;
     // It may have come on the stick, and its dates and key identifier go into the new certificates.
     let is_changed = |cert: &Cert| {
         let mut issuers = certs

@@ -224,6 +224,13 @@ fn install(
             &answers.waiting.join(", "),
         ));
     }
+    if !answers.unlike_newest.is_empty() {
+        let why = format!(
+            "these may be earlier answers, with another key or more names than the newest request, or older than the installed certificate: {}",
+            answers.unlike_newest.join(", ")
+        );
+        stderr(&labelled("warning:", "warning:", &why));
+    }
     if !answers.of_former_ca.is_empty() {
         let (which, unless) = if answers.is_uncertain {
             ("older", "unless that is the new one, ")

@@ -65,7 +65,7 @@ impl KubeError {
 }
 
 /// A lease (`coordination.k8s.io/v1`), which names the leader of a component.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Lease {
     /// `None` if the lease is free.
     pub holder: Option<String>,

@@ -28,11 +28,18 @@ pub(super) fn look(
     cri: Option<&mut Cri>,
     obstacles: &mut Vec<Obstacle>,
 ) -> Vec<Running> {
-    let containers = cri.map(|cri| {
+    let mut containers = cri.map(|cri| {
         let listed = cri.containers().map_err(|error| with_causes(&error));
         listed.map(|all| (all, cri))
     });
-    let mut containers = containers;
+    if let Some(Err(why)) = &containers {
+        obstacles.push(Obstacle {
+            kind: ObstacleKind::Runtime,
+            subject: "container runtime".to_owned(),
+            text: format!("the container runtime does not list its containers: {why}"),
+            hint: "systemctl restart containerd (or crio)".to_owned(),
+        });
+    }
     let node = access.inventory.node_name();
     let consumers = access.profile.consumer.iter();
     consumers

@@ -34,6 +34,8 @@ pub struct Answers {
     pub given: BTreeMap<String, Given>,
     /// The ids without a certificate so far, in the manifest's order.
     pub waiting: Vec<String>,
+    /// The ids whose certificates have another key, or more names, than the newest request asks for, or begin before the installed ones.
+    pub unlike_newest: Vec<String>,
     /// The ids whose certificates the former CA of a rotation has signed.
     pub of_former_ca: Vec<String>,
     /// Whether only the dates say which CA is the former one.
@@ -129,7 +131,11 @@ pub fn answers(
             .iter()
             .filter_map(|(id, given)| Some((id.clone(), of_former_ca(id, given, &inventory)?)));
         let (of_former_ca, cas): (Vec<String>, Vec<Generations>) = former.unzip();
+        let unlike = certs
+            .iter()
+            .filter(|(id, given)| is_unlike_newest(id, given, &pending, &inventory));
         Ok(Answers {
+            unlike_newest: unlike.map(|(id, _)| id.clone()).collect(),
             is_uncertain: cas.iter().any(Generations::is_uncertain),
             of_former_ca,
             given: certs,
@@ -169,6 +175,19 @@ fn open_requests<'a>(
         open.extend(all.filter(|entry| history.installed_at(entry) < Some(manifest.at)));
     }
     open
+}
+
+/// Somebody may have kept the answer to a request that the operator took back. An earlier request stays valid all the same.
+fn is_unlike_newest(id: &str, given: &Given, pending: &[Pending], inventory: &Inventory) -> bool {
+    let newest = pending.iter().find_map(|one| one.manifest.entry(id));
+    let in_place = inventory.credential(id).and_then(CredentialState::cert);
+    newest
+        .zip(given.chain.first())
+        .is_some_and(|(entry, leaf)| {
+            !entry.has_key_of(leaf)
+                || leaf.sans.iter().any(|name| !entry.asks.sans.contains(name))
+                || in_place.is_some_and(|old| leaf.not_before < old.not_before)
+        })
 }
 
 fn has_installed_key(id: &str, leaf: &Cert, inventory: &Inventory) -> bool {
@@ -277,13 +296,6 @@ fn given(
     {
         return refuse(
             "answers an earlier request, and a certificate for that or a later one was installed",
-            "have the newest request signed, or create another: rescue-kit csr generate --out DIR",
-        );
-    }
-    let newest = &requests[0].1.asks.sans;
-    if let Some(name) = entry.asks.sans.iter().find(|name| !newest.contains(name)) {
-        return refuse(
-            &format!("answers an earlier request, and the newest one no longer asks for {name}"),
             "have the newest request signed, or create another: rescue-kit csr generate --out DIR",
         );
     }

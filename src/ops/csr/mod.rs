@@ -28,7 +28,7 @@ use crate::pki::issue::IssueError;
 use crate::pki::name::NameError;
 use crate::pki::utc::Utc;
 use crate::plan::csr_folder::{Entry, Manifest, ManifestError};
-use crate::plan::step::KeyPlan;
+use crate::plan::step::{Commit, KeyPlan};
 
 /// The largest copy of the node's own manifest that is read, in bytes.
 const KEPT_LIMIT: u64 = 64 << 20;
@@ -163,8 +163,18 @@ pub fn forget_installed(target: &Target) -> Result<(), CsrError> {
     }
     let mut installed = BTreeSet::new();
     for pending in pending(target)? {
+        let mut waits = false;
         for entry in &pending.manifest.requests {
             let key = entry.key_file();
+            // A request that reuses the installed key has no file here, and fits the certificate that it is to replace.
+            let in_place = inventory
+                .credential(&entry.id)
+                .and_then(CredentialState::cert);
+            waits |= !pending.dir.exists(&key)?
+                && history.installed_at(entry) < Some(pending.manifest.at)
+                && in_place.is_some_and(|cert| {
+                    entry.has_key_of(cert) && cert.not_before < pending.manifest.at.backdated()
+                });
             if is_installed(entry, &inventory) || history.installed_at(entry).is_some() {
                 installed.insert(entry.id.clone());
             }
@@ -174,7 +184,7 @@ pub fn forget_installed(target: &Target) -> Result<(), CsrError> {
             }
         }
         let keys = pending.dir.list("")?;
-        if !keys.iter().any(|name| name.strip_suffix(".key").is_some()) {
+        if !waits && !keys.iter().any(|name| name.strip_suffix(".key").is_some()) {
             let all = target.state.run_dir(&requests_dir(target), false)?;
             all.remove_tree(&pending.manifest.request)?;
         }
@@ -212,6 +222,10 @@ impl History {
             let recipes = || run.plan.phases.stage.iter().map(|stage| &stage.recipe);
             let answers = || recipes().filter_map(|recipe| recipe.given.first());
             let is_done = journal::end(run.records()) == Some(RunEnd::Done);
+            // A run that was given up may have left its answers in place.
+            let is_placed = |commit: &Commit| journal::is_placed(run.records(), commit.id);
+            let commits = &run.plan.phases.commit;
+            let is_done = is_done || !commits.is_empty() && commits.iter().all(is_placed);
             if is_done || answers().next().is_none() {
                 let issued = journal::issued(run.records());
                 history.certificates.extend(issued.cloned());

@@ -36,7 +36,12 @@ pub(super) fn tree(
     let mut tree = Tree::default();
     texts(&mut tree, dates.installed)?;
     kubelet_serving(&mut tree, [key()?, key()?], dates.kubelet)?;
-    service_accounts(&mut tree, &key()?, dates.installed)?;
+    let for_tokens = if algorithm.signs_tokens() {
+        key()?
+    } else {
+        crypto::generate(&KeyAlgorithm::EcdsaP256, KeyForm::Sec1)?
+    };
+    service_accounts(&mut tree, &for_tokens, dates.installed)?;
     let mut authorities = Vec::new();
     for which in [Authority::Cluster, Authority::Etcd, Authority::FrontProxy] {
         let key = key()?;

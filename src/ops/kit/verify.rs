@@ -81,7 +81,7 @@ pub fn verify(
         finished: list.finished,
         files: listed.len(),
         faults: Vec::new(),
-        extra: extra(&dir, &list.names())?,
+        extra: extra(&dir, &list)?,
         signer: None,
         expected: None,
         running: running.and_then(|running| Some(binary?.0 == running)),
@@ -211,7 +211,8 @@ const READ_BY_ANSIBLE: [&str; 6] = [
 ];
 
 /// Returns the files that are not in the list, also from the kit's own directories.
-fn extra(dir: &RunDir, listed: &[String]) -> Result<Vec<String>, StoreError> {
+fn extra(dir: &RunDir, list: &List) -> Result<Vec<String>, StoreError> {
+    let (listed, is_finished) = (list.names(), list.finished);
     let own: BTreeSet<&str> = listed
         .iter()
         .filter_map(|name| name.split_once('/'))
@@ -220,7 +221,8 @@ fn extra(dir: &RunDir, listed: &[String]) -> Result<Vec<String>, StoreError> {
     let listed: BTreeSet<&str> = listed.iter().map(String::as_str).collect();
     let known = |name: &str| {
         listed.contains(name)
-            || [SUMS, UNFINISHED].contains(&name)
+            || name == SUMS
+            || name == UNFINISHED && !is_finished
             || file_signature::FILES.contains(&name)
     };
     let list = |below: &str| {

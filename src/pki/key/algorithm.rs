@@ -24,6 +24,11 @@ pub enum KeyAlgorithm {
 }
 
 impl KeyAlgorithm {
+    /// Whether Kubernetes signs the tokens of service accounts with such keys.
+    pub fn signs_tokens(&self) -> bool {
+        !matches!(self, Self::Ed25519 | Self::Other(_))
+    }
+
     /// Whether rescue-kit can generate such keys. It also reads other sizes, such as the 2432 bits that `certtool` of `GnuTLS`
     /// used by default.
     pub fn can_be_made(&self) -> bool {

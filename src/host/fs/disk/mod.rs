@@ -19,6 +19,7 @@ use super::rundir::RunDir;
 use super::secrets::Secrets;
 use super::walk::{self, ESCAPES, HANDLE, MAX_LINKS, Resolver, link_with_owner};
 use super::{StoreError, failed, retry};
+use crate::host::removable::Medium;
 use crate::node::location::{Blob, Kind, Meta, Observed, Place, Version};
 
 /// The largest file that is read: 16 MiB. A kubeconfig or CA bundle has a few kilobytes.
@@ -339,10 +340,21 @@ impl Disk {
             self.make_directory(directory, 0o700)?;
         }
         let below = directory.strip_prefix("/").unwrap_or(directory);
-        Ok(RunDir::new(
-            self.open_directory(directory)?,
-            self.root.join(below),
-        ))
+        let dir = RunDir::new(self.open_directory(directory)?, self.root.join(below));
+        // It gets keys in clear, and a stick can be mounted at any directory of the state.
+        let is_foreign = || {
+            matches!(
+                dir.medium(),
+                Some(Medium::Image | Medium::Share | Medium::Stick | Medium::Unowned)
+            )
+        };
+        if create && is_foreign() && Medium::of(self.handle()).is_none() {
+            return Err(StoreError::Refused {
+                path: dir.path(),
+                why: "is on a removable disk or a share, where others could read keys".to_owned(),
+            });
+        }
+        Ok(dir)
     }
 
     pub(super) fn handle(&self) -> BorrowedFd<'_> {

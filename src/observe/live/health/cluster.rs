@@ -8,7 +8,7 @@ use crate::observe::live::health::{failed, serving};
 use crate::pki::utc::Utc;
 
 /// Seconds after which the controllers mark a silent kubelet's node as lost (`--node-monitor-grace-period`).
-pub(super) const GRACE: i64 = 50;
+const GRACE: i64 = 50;
 /// In nanoseconds.
 const SECOND: i64 = 1_000_000_000;
 
@@ -100,14 +100,23 @@ pub(super) fn own_node<'a>(access: &Access<'a>, kube: &Kube) -> Option<&'a str> 
 
 fn heartbeat(kube: &Kube, node: &str, now: Utc) -> Check {
     let failure = match kube.lease("kube-node-lease", node) {
-        Ok(Some(lease)) => {
-            let late = seconds_since_renewal(&lease, now).filter(|seconds| *seconds > GRACE);
-            late.map(|seconds| format!("was silent for {seconds} s"))
-        },
+        Ok(Some(lease)) => why_silent(&lease, now),
         Ok(None) => Some("has no lease in kube-node-lease".to_owned()),
         Err(error) => return failed(CheckKind::Heartbeat, node, &error),
     };
     Check::new(CheckKind::Heartbeat, node, failure)
+}
+
+/// Why the lease of this node does not show that its kubelet reports. The kubelet writes it by the same clock.
+pub(crate) fn why_silent(lease: &Lease, now: Utc) -> Option<String> {
+    match seconds_since_renewal(lease, now) {
+        None => Some("has a lease without a time".to_owned()),
+        Some(seconds) if seconds > GRACE => Some(format!("was silent for {seconds} s")),
+        Some(seconds) if seconds < -GRACE => {
+            Some("has a lease with a time in the future".to_owned())
+        },
+        Some(_) => None,
+    }
 }
 
 fn other_nodes(leases: &[(String, Lease)], own: Option<&str>, now: Utc) -> Option<Check> {
@@ -123,4 +132,25 @@ fn other_nodes(leases: &[(String, Lease)], own: Option<&str>, now: Utc) -> Optio
         );
         Check::new(CheckKind::Heartbeats, "other nodes", Some(why))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whoever has a token for joining can write the lease of any node.
+    #[test]
+    fn a_lease_of_the_future_does_not_show_that_a_kubelet_reports() {
+        let now = Utc::parse("2026-01-01T00:00:00Z").unwrap();
+        for (time, is_silent) in [
+            ("2026-01-01T00:00:05.000000Z", false),
+            ("2099-01-01T00:00:00.000000Z", true),
+        ] {
+            let lease = Lease {
+                renewed: Some(time.to_owned()),
+                ..Lease::default()
+            };
+            assert_eq!(why_silent(&lease, now).is_some(), is_silent);
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! Reads the requests of kubelets for serving certificates. Any worker can write one, and whoever has a token for joining can do so in the
 //! name of any node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -24,7 +24,7 @@ const SERVING: &str = "fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-s
 /// Here a request says with which client certificate it was made. Kubernetes 1.37 does; older releases may not.
 const CREDENTIAL: &str = "authentication.kubernetes.io/credential-id";
 
-const USAGES: [&str; 3] = ["digital signature", "key encipherment", "server auth"];
+pub(crate) const USAGES: [&str; 2] = ["digital signature", "server auth"];
 
 /// How many requests of other nodes are shown, and how many names each may have.
 const MOST_SHOWN: usize = 5;
@@ -131,8 +131,10 @@ pub(crate) fn names(request: &Value, node: &str) -> Result<Vec<San>, String> {
         return Err("it has a malformed extension or no name, or asks for a CA".to_owned());
     }
     // Kubernetes would fail it after the approval (`ValidateKubeletServingCSR`).
-    let mut usages = request["spec"]["usages"].as_array().into_iter().flatten();
-    if usages.any(|usage| !USAGES.iter().any(|known| usage == known)) {
+    let usages = request["spec"]["usages"].as_array().into_iter().flatten();
+    let mut usages: BTreeSet<&str> = usages.filter_map(Value::as_str).collect();
+    usages.remove("key encipherment");
+    if usages != USAGES.into() {
         return Err("it asks for other usages than those of a server".to_owned());
     }
     if wish.subject.common_name() != Some(format!("system:node:{node}"))
@@ -284,7 +286,7 @@ pub(crate) mod tests {
         );
         json!({
             "metadata": { "name": "csr-1", "uid": "uid-1" },
-            "spec": { "username": user, "request": STANDARD.encode(text), "extra": { CREDENTIAL: [credential] } },
+            "spec": { "username": user, "request": STANDARD.encode(text), "usages": USAGES, "extra": { CREDENTIAL: [credential] } },
         })
     }
 

@@ -12,7 +12,7 @@ use crate::node::live_state::{Check, CheckKind};
 use crate::node::profile::Role;
 use crate::observe::clients::{Access, ClientError, Login, with_causes};
 use crate::observe::live::Depth;
-use crate::observe::live::health::cluster::{GRACE, seconds_since_renewal};
+use crate::observe::live::health::cluster::why_silent;
 
 /// The kubelet's default health port (kubernetes/kubernetes, pkg/cluster/ports).
 const HEALTHZ: u16 = 10248;
@@ -78,14 +78,11 @@ fn heartbeat(access: &Access, timeout: Duration) -> Check {
     let name = access.inventory.node_name().unwrap_or("node");
     let failed = |why: String| Check::new(CheckKind::Heartbeat, name, Some(why));
     match own_lease(access, timeout) {
-        Ok(lease) => {
-            let why = match seconds_since_renewal(&lease, clock::system_now()) {
-                None => Some("has a lease without a time".to_owned()),
-                Some(seconds) if seconds > GRACE => Some(format!("was silent for {seconds} s")),
-                Some(_) => None,
-            };
-            Check::new(CheckKind::Heartbeat, name, why)
-        },
+        Ok(lease) => Check::new(
+            CheckKind::Heartbeat,
+            name,
+            why_silent(&lease, clock::system_now()),
+        ),
         Err(Unseen::Gone) => failed("has no lease in kube-node-lease".to_owned()),
         Err(Unseen::Refused(why)) => Check::new(CheckKind::Client, name, Some(why)),
         Err(Unseen::Unasked(why)) => Check::unchecked(CheckKind::Heartbeat, name, why),
