@@ -80,10 +80,11 @@ fn the_request_of_another_node_is_approved_only_as_it_was_shown() {
         lab.shell("cp1", &format!("name={name}; {ASK}"));
         field(".metadata.uid")
     };
-    let approve = |uid: &str| {
-        let named = format!("{uid}=w9,kubernetes");
+    let approve_for = |uid: &str, names: &str| {
+        let named = format!("{uid}={names}");
         lab.kit("cp1", &["run", "--yes", "--approve-request", &named])
     };
+    let approve = |uid: &str| approve_for(uid, "w9");
     let shown = ask("w9");
     let (_, said) = lab.json("cp1", &["verify"]);
     assert!(
@@ -93,7 +94,7 @@ fn the_request_of_another_node_is_approved_only_as_it_was_shown() {
     );
     let exchanged = ask("kubernetes");
     approve(&shown).exits(3).says("no such request");
-    approve(&exchanged)
+    approve_for(&exchanged, "w9,kubernetes")
         .exits(3)
         .says("is a name of a control plane");
     assert_eq!(field(".status.conditions"), "");
