@@ -1218,6 +1218,10 @@ fn a_stick_in_the_place_of_the_backups_gets_no_plain_one() {
         done
         [ -z "$(find stick/ -type f)" ]"#;
     with_stick("ext4", script);
+    with_stick(
+        "ext4",
+        &format!("chown 0 image; mount -o remount,nosymfollow stick; {script}"),
+    );
 }
 
 #[test]

@@ -340,21 +340,32 @@ impl Disk {
             self.make_directory(directory, 0o700)?;
         }
         let below = directory.strip_prefix("/").unwrap_or(directory);
-        let dir = RunDir::new(self.open_directory(directory)?, self.root.join(below));
+        let opened = self.open_directory(directory)?;
         // It gets keys in clear, and a stick can be mounted at any directory of the state.
-        let is_foreign = || {
-            matches!(
-                dir.medium(),
-                Some(Medium::Image | Medium::Share | Medium::Stick | Medium::Unowned)
-            )
-        };
-        if create && is_foreign() && Medium::of(self.handle()).is_none() {
+        let is_refused = create && self.is_foreign(opened.as_fd());
+        let dir = RunDir::new(opened, self.root.join(below));
+        if is_refused {
             return Err(StoreError::Refused {
                 path: dir.path(),
                 why: "is on a removable disk or a share, where others could read keys".to_owned(),
             });
         }
         Ok(dir)
+    }
+
+    /// Whether a directory is on a stick or a share, although this root is not.
+    fn is_foreign(&self, directory: BorrowedFd) -> bool {
+        let device = |file: BorrowedFd| rustix::fs::fstat(file).map(|stat| stat.st_dev);
+        let is_foreign = match Medium::of(directory) {
+            None | Some(Medium::Unknown) => false,
+            // `/var` can have a disk of its own, with stricter options.
+            Some(Medium::WithoutLinks) => {
+                let var = self.directory(Path::new("/var/lib"));
+                var.and_then(|var| device(var.as_fd())) != device(directory)
+            },
+            Some(Medium::Image | Medium::Share | Medium::Stick | Medium::Unowned) => true,
+        };
+        is_foreign && Medium::of(self.handle()).is_none()
     }
 
     pub(super) fn handle(&self) -> BorrowedFd<'_> {
