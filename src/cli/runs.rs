@@ -67,7 +67,7 @@ pub(super) fn runs(context: &Context, command: &Runs) -> Result<Exit, Failure> {
                 stdout(&format!("pruned {} run(s)\n", result.pruned.len()));
                 for run in &result.left {
                     stdout(&format!(
-                        "{run} keeps its keys: unfinished, unreadable or of another node\n"
+                        "{run} keeps its keys, if any: unfinished, unreadable or of another node\n"
                     ));
                 }
             }

@@ -298,16 +298,14 @@ fn blocked_proof(
             .chain(&consumer.ask)
     });
     let broken = needed.find(|id| {
-        inventory.credential(id).is_some_and(|credential| {
-            let defects = defect::of_credential(credential, inventory, RenewBefore::Expired);
-            !credential.external && !changed.contains(id) && defect::status(&defects) != Status::Ok
-        })
+        let credential = inventory.credential(id);
+        credential.is_some_and(|one| !one.external && stays_broken(one, changed, inventory))
     })?;
     Some(Remaining {
         consumer: server.id.clone(),
         command: Some("rescue-kit run".to_owned()),
         why: format!(
-            "cannot work while {broken} is left out, so nothing was restarted; renew that, or install its answer, then"
+            "cannot work while {broken} is left out, so this run restarts nothing; renew that or install its answer, then"
         ),
     })
 }
@@ -325,17 +323,21 @@ fn broken_at_start<'a>(
     };
     let is_broken = |credential: &&CredentialState| {
         let id = credential.id.as_str();
-        let defects = defect::of_credential(credential, inventory, RenewBefore::Expired);
         consumer.uses.get(id) == Some(&Reads::Start)
             && !matches!(credential.placement, Placement::Delegated { .. })
             && !is_served(id)
-            && !changed.iter().any(|known| known == id)
-            && defect::status(&defects) != Status::Ok
+            && stays_broken(credential, changed, inventory)
     };
     let mut credentials = inventory.credentials.iter();
     credentials
         .find(is_broken)
         .map(|credential| credential.id.as_str())
+}
+
+/// Whether a credential is broken, and this plan does not renew it.
+fn stays_broken(credential: &CredentialState, changed: &[String], inventory: &Inventory) -> bool {
+    let defects = defect::of_credential(credential, inventory, RenewBefore::Expired);
+    !changed.contains(&credential.id) && defect::status(&defects) != Status::Ok
 }
 
 fn is_down(id: &str, live: &Live) -> bool {
