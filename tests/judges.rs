@@ -567,6 +567,11 @@ fn a_kubeconfig_that_kubernetes_refuses_is_named() {
     node.run(&["run", "--yes"])
         .exits(5)
         .says("names a file beside its certificate or key");
+    let both = format!("    certificate-authority: /x\n{server}");
+    fs::write(&conf, text.replace(server, &both)).unwrap();
+    node.run(&["run", "--yes"])
+        .exits(5)
+        .says("names a file beside its CA");
     fs::write(&conf, text.replace(server, &with)).unwrap();
     assert_ne!(cases::judge(&["tree", root]).code, 0);
     let refused = node.run(&["run", "--yes"]).exits(5);

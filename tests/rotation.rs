@@ -492,9 +492,15 @@ fn rotate_begin_refuses_to_replace_an_intermediate_ca() {
 /// kube-apiserver 1.37 exits with each of these.
 #[test]
 fn a_key_for_tokens_that_kubernetes_refuses_is_neither_made_nor_passed() {
-    for change in [
-        "openssl genpkey -algorithm ed25519 -out sa.key; openssl pkey -in sa.key -pubout -out sa.pub",
-        "sed -i 's/EC PRIVATE/RSA PRIVATE/' sa.key",
+    for (change, why) in [
+        (
+            "openssl genpkey -algorithm ed25519 -out sa.key; openssl pkey -in sa.key -pubout -out sa.pub",
+            "sa has a key that is of a kind",
+        ),
+        (
+            "sed -i 's/EC PRIVATE/RSA PRIVATE/' sa.key",
+            "sa has a key that has a PEM label",
+        ),
     ] {
         let node = Node::real("p256", "fresh");
         let out = node.root.with_file_name("new").display().to_string();
@@ -509,7 +515,7 @@ fn a_key_for_tokens_that_kubernetes_refuses_is_neither_made_nor_passed() {
         ])
         .exits(2);
         other("sh", &["-ec", change], &node.path("/etc/kubernetes/pki")).exits(0);
-        node.run(&["verify"]).exits(3).prints("sa lacks a key");
+        node.run(&["verify"]).exits(3).prints(why);
     }
 }
 

@@ -186,6 +186,12 @@ pub fn name(at: Utc) -> Result<String, crypto::CryptoError> {
     Ok(format!("{}-{}", at.compact(), hex(&random)))
 }
 
+/// Makes a name that sorts after all these: the last one may be from the same second, or from a clock that ran ahead.
+pub fn name_after(others: &[String], at: Utc) -> Result<String, crypto::CryptoError> {
+    let last = others.iter().filter_map(|other| begun(other)).max();
+    name(last.map_or(at, |last| at.max(last.plus(1))))
+}
+
 /// The time in a run's name.
 pub fn begun(name: &str) -> Option<Utc> {
     let digits = name.split(['T', 'Z']).take(2);

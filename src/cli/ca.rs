@@ -137,7 +137,9 @@ pub(super) fn report(context: &Context, made: &[Made]) -> Exit {
         context.answer("ca", None, true, json!({ "files": made }));
     } else {
         for file in made {
-            stdout(&format!("{}  {}\n", printable_path(&file.path), file.what));
+            // `ca stage` lists files that came on a stick.
+            let path = printable_path(&file.path).replace(char::is_whitespace, "\u{2423}");
+            stdout(&format!("{path}  {}\n", file.what));
         }
     }
     Exit::Done

@@ -37,6 +37,8 @@ pub(super) struct Context<'a> {
     binary: Binary,
     is_guided: bool,
     approver: OnceCell<String>,
+    /// The ids that `csr install` got no certificate for.
+    pub(super) waiting: OnceCell<Vec<String>>,
     /// What was read from pipes, which are empty the second time, and from files that were checked.
     pub(super) secrets: RefCell<BTreeMap<PathBuf, Zeroizing<Vec<u8>>>>,
 }
@@ -74,6 +76,7 @@ impl<'a> Context<'a> {
             },
             is_guided: false,
             approver: OnceCell::new(),
+            waiting: OnceCell::new(),
             secrets: RefCell::default(),
         }
     }
@@ -105,12 +108,21 @@ impl<'a> Context<'a> {
         changed: bool,
         payload: impl Serialize,
     ) {
+        #[derive(Serialize)]
+        struct Fields<'a, P> {
+            #[serde(skip_serializing_if = "Option::is_none")]
+            waiting: Option<&'a Vec<String>>,
+            #[serde(flatten)]
+            payload: P,
+        }
+        let waiting = self.waiting.get();
+        let fields = Fields { waiting, payload };
         print_json(&envelope::wrap(
             name,
             self.binary(),
             inventory,
             changed,
-            payload,
+            fields,
         ));
     }
 

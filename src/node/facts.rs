@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 pub const UNUSABLE: &str = "unusable";
 /// The key of configuration files that another account can change, and by which it could choose the files that a run replaces.
 pub const CHANGEABLE: &str = "changeable";
+/// The key of the units for which systemd did not name the process, so that flags may be missing. `why` is the error.
+pub const UNANSWERED: &str = "unanswered";
 /// The prefix of the numeric user as which a component runs: `user:COMPONENT`.
 pub const USER: &str = "user:";
 

@@ -423,6 +423,14 @@ impl AuthorityState {
         !self.may_be_planted && inventory.scope != Scope::Secrets
     }
 
+    /// Whether no CA with this key, of all those of the node, is for something else than etcd.
+    pub fn signs_only_for_etcd(&self, all: &[Self]) -> bool {
+        let key = |ca: &Self| ca.cert().map(Cert::key_digest);
+        let same = all.iter().filter(|other| key(other) == key(self));
+        let mut ids = same.flat_map(|ca| ca.aliases.iter().chain([&ca.id]));
+        ids.all(|id| ETCD_CAS.contains(&id.as_str()))
+    }
+
     /// Whether the key of a tenant's CA is in a Secret of the management cluster, and signs for other tenants, too.
     pub fn is_shared(&self, inventory: &Inventory) -> bool {
         inventory.facts.first("fact:tenant").is_some()

@@ -1,12 +1,13 @@
 //! Collects facts from manifests, units, configuration files, kubeconfigs, certificates and the host.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
 use crate::host::fs::StoreError;
 use crate::host::systemd;
-use crate::node::facts::{Facts, UNUSABLE, USER};
+use crate::node::facts::{Facts, UNANSWERED, UNUSABLE, USER};
 use crate::node::inventory::{CredentialState, Placement};
 use crate::node::location::Observed;
 use crate::node::passwd;
@@ -15,6 +16,7 @@ use crate::node::profile::secrets::PAUSED;
 use crate::node::profile::{Profile, source};
 use crate::node::static_pod::{self, Flags, ManifestError, Mounts, Settings};
 use crate::node::unit_file::{self, Service};
+use crate::observe::clients::with_causes;
 use crate::observe::reader::Reader;
 
 /// The prefix of the facts about the programs of units: `program:UNIT`.
@@ -293,8 +295,16 @@ fn from_unit(reader: &Reader, id: &str, unit: &str, facts: &mut Facts) -> Result
     add(facts, id, flags, &format!("in {file}"));
     if reader.is_live() && !texts.is_empty() && systemd::is_running() {
         let is_new = |flag: &str| facts.first(&format!("flag:{id}:{flag}")).is_none();
-        let pid = || systemd::show(unit).map_or(0, |unit| unit.pid);
+        let failure = OnceCell::new();
+        let pid = || {
+            let shown = systemd::show(unit);
+            let shown = shown.map_err(|error| failure.get_or_init(|| with_causes(&error)));
+            shown.map_or(0, |unit| unit.pid)
+        };
         let flags = running(reader, pid, &service, is_new);
+        if let Some(why) = failure.into_inner() {
+            facts.add(UNANSWERED, unit, why);
+        }
         add(facts, id, flags, &format!("of the running {unit}"));
     }
     Ok(())

@@ -835,18 +835,18 @@ fn key_pairs(
         if private_path.as_os_str().is_empty() && public_path.as_os_str().is_empty() {
             continue;
         }
-        let mut private = reader.key(&private_path)?;
+        let text = reader.bytes(&private_path)?;
+        let flaw = text.present().and_then(|text| flaw_for_tokens(text));
+        let mut private = reader::flatten(text, parsed_key);
         let public_keys = reader.public_keys(&public_path)?;
         let own = private.present().map(|key| key.public);
         let public = match own {
             Some(own) if public_keys.iter().any(|key| key.digest == own) => Observed::Present(own),
             _ => reader.public(&public_path)?,
         };
-        let is_odd = |path: &Path| reader.is_odd(path);
-        let text = reader.bytes(&private_path)?;
-        let is_unfit = text.present().is_some_and(|text| is_unfit_for_tokens(text));
-        if is_unfit || is_odd(&private_path) || is_odd(&public_path) {
-            private = Observed::Unknown(FORM.to_owned());
+        let is_odd = reader.is_odd(&private_path) || reader.is_odd(&public_path);
+        if let Some(why) = flaw.or(is_odd.then_some(FORM)) {
+            private = Observed::Unknown(why.to_owned());
         }
         all.push(KeyPairState {
             id: id.clone(),
@@ -861,17 +861,16 @@ fn key_pairs(
     Ok(all)
 }
 
-/// Whether the API server exits with this key for tokens. It parses the key as its PEM label says (client-go, `keyutil.ParsePrivateKeyPEM`).
-fn is_unfit_for_tokens(text: &[u8]) -> bool {
-    PrivateKey::from_pem(text).is_ok_and(|key| {
-        let written = key.to_pem();
-        let end = written.lines().last().unwrap_or_default().as_bytes();
-        let has_label = text.windows(end.len()).any(|line| line == end);
-        !has_label
-            || key
-                .algorithm()
-                .is_some_and(|algorithm| !algorithm.signs_tokens())
-    })
+/// Why the API server exits with this key for tokens. It parses the key as its PEM label says (client-go, `keyutil.ParsePrivateKeyPEM`).
+fn flaw_for_tokens(text: &[u8]) -> Option<&'static str> {
+    let key = PrivateKey::from_pem(text).ok()?;
+    let written = key.to_pem();
+    let end = written.lines().last()?.as_bytes();
+    if !text.windows(end.len()).any(|line| line == end) {
+        return Some("has a PEM label that does not fit its content");
+    }
+    (!key.algorithm()?.signs_tokens())
+        .then_some("is of a kind with which Kubernetes signs no tokens")
 }
 
 /// The file with the key pair's public key. The API server may accept further keys in other files.

@@ -370,7 +370,10 @@ fn parsed_public(text: &[u8]) -> Observed<Digest> {
     }
 }
 
-fn flatten<T>(bytes: Observed<Bytes>, parse: impl Fn(&[u8]) -> Observed<T>) -> Observed<T> {
+pub(super) fn flatten<T>(
+    bytes: Observed<Bytes>,
+    parse: impl Fn(&[u8]) -> Observed<T>,
+) -> Observed<T> {
     match bytes {
         Observed::Absent => Observed::Absent,
         Observed::Unknown(why) => Observed::Unknown(why),

@@ -7,7 +7,7 @@ use crate::host::fs::rights::NOBODY;
 use crate::host::fs::{Disk, Rights};
 use crate::node::facts::Facts;
 use crate::node::inventory::{AuthorityState, Chosen, CredentialState};
-use crate::node::profile::{ETCD_CAS, Profile, source};
+use crate::node::profile::{Profile, source};
 use crate::observe::reader::Reader;
 use crate::pki::cert::Cert;
 use crate::pki::crypto;
@@ -242,14 +242,11 @@ fn cert_file(leaf: &CredentialState) -> &Path {
 
 /// Whether a subject logs in nowhere but at etcd. Installers choose their own subjects there. The users and groups of Kubernetes have a colon.
 fn opens_only_etcd(subject: &Name, ca: &AuthorityState, all: &[AuthorityState]) -> bool {
-    let key = |ca: &AuthorityState| ca.cert().map(Cert::key_digest);
-    let same = all.iter().filter(|other| key(other) == key(ca));
-    let mut ids = same.flat_map(|ca| ca.aliases.iter().chain([&ca.id]));
     let mut names = subject
         .organizations()
         .into_iter()
         .chain(subject.common_name());
-    ids.all(|id| ETCD_CAS.contains(&id.as_str())) && !names.any(|name| name.contains(':'))
+    ca.signs_only_for_etcd(all) && !names.any(|name| name.contains(':'))
 }
 
 /// Whether the CA signed a certificate, and its key is there.

@@ -9,6 +9,7 @@ use crate::apply::journal;
 use crate::apply::run_dir::{Run, RunError};
 use crate::diagnose::remedy::Remedy;
 use crate::host::fs::Disk;
+use crate::node::facts::UNANSWERED;
 use crate::node::inventory::Inventory;
 use crate::node::kubeconfig::{Kubeconfig, Material};
 use crate::node::location::{Blob, Observed, Place};
@@ -52,7 +53,7 @@ pub fn of_files(inventory: &Inventory, profile: &Profile, files: &[Returning]) -
     let authorities = authorities
         .filter(|one| ended.contains(&one.cert_path.as_path()))
         .map(|one| one.id.clone());
-    let expired: Vec<String> = authorities.chain(credentials).collect();
+    let mut expired: Vec<String> = authorities.chain(credentials).collect();
     let uses = |id: &String| {
         let authority = inventory.authority(id);
         expired.contains(id) || authority.is_some_and(|one| expired.contains(&one.id))
@@ -61,7 +62,16 @@ pub fn of_files(inventory: &Inventory, profile: &Profile, files: &[Returning]) -
     let stops = consumers
         .filter(|one| one.uses.keys().any(uses) && live.may_run(one))
         .map(|one| one.id.clone());
-    let stops: Vec<String> = stops.collect();
+    let mut stops: Vec<String> = stops.collect();
+    // Any of the files may be one that only the flags of such a unit's process name.
+    let unanswered = inventory.facts.all(UNANSWERED);
+    if stops.is_empty() && !ended.is_empty() && !unanswered.is_empty() {
+        expired = ended
+            .iter()
+            .map(|path| path.display().to_string())
+            .collect();
+        stops.extend(unanswered.iter().map(|unit| unit.value.clone()));
+    }
     (!stops.is_empty()).then_some(Outage { expired, stops })
 }
 

@@ -6,7 +6,7 @@ use std::path::{Component, Path};
 use zeroize::Zeroizing;
 
 use crate::apply::backup::{self, AuthorityKeys, Backup};
-use crate::apply::journal::{self, RunEnd};
+use crate::apply::journal;
 use crate::apply::run_dir;
 use crate::host::fs::{Disk, RunDir, StoreError, absolute, medium};
 use crate::host::parallel;
@@ -361,8 +361,10 @@ pub fn undone_rotation(
     // The node may still trust the former key, or have lost the files that would tell.
     let rotated = runs::run_names(target)?.iter().find_map(|name| {
         let run = runs::open_run(target, name).ok()?;
-        let is_later =
-            run.plan.at >= backup.manifest.at && journal::end(run.records()) == Some(RunEnd::Done);
+        // A run that was given up leaves its files in place, too.
+        let mut commits = run.plan.phases.commit.iter();
+        let is_later = run.plan.at >= backup.manifest.at
+            && commits.any(|commit| journal::is_placed(run.records(), commit.id));
         rotated_by(&run.plan).filter(|_| is_later)
     });
     Ok(former_key(inventory, backup)

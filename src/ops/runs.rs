@@ -71,10 +71,7 @@ fn is_abandoned(target: &Target, name: &str) -> bool {
 
 /// Returns a name for a new run that sorts after all others, even if another run began in the same second.
 pub(super) fn free_run_name(target: &Target, at: Utc) -> Result<String, RescueError> {
-    let newest = run_names(target)?.pop().unwrap_or_default();
-    // The last run may have begun while the clock ran ahead. The journal has the true time.
-    let after = run_dir::begun(&newest).map_or(at, |last| last.plus(1));
-    Ok(run_dir::name(at.max(after))?)
+    Ok(run_dir::name_after(&run_names(target)?, at)?)
 }
 
 /// The path of a run's directory on the node.

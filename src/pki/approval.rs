@@ -119,6 +119,10 @@ fn allowed_signer<'a>(line: &'a str, namespace: &str) -> Result<Option<AllowedSi
             .any(|name| [namespace, "*"].contains(&name));
         field = fields.next().unwrap_or_default();
     }
+    // `ssh-keygen -l` shows the fingerprint of the key in it.
+    if field.ends_with("-cert-v01@openssh.com") {
+        return Err("has a certificate instead of a public key".to_owned());
+    }
     let key = fields.next().and_then(|key| STANDARD.decode(key).ok());
     match key {
         Some(key) if take(&mut key.as_slice()) == Some(field.as_bytes()) => {
@@ -253,6 +257,13 @@ mod tests {
             let error = approver("rescue-kit", &list, MESSAGE, &signature).unwrap_err();
             assert!(matches!(error, ApprovalError::List { .. }), "{error:?}");
         }
+    }
+
+    #[test]
+    fn a_certificate_is_no_signer() {
+        let kind = "ssh-ed25519-cert-v01@openssh.com";
+        let key = STANDARD.encode([&[0, 0, 0, 32], kind.as_bytes()].concat());
+        assert!(allowed_signers(&format!("may {kind} {key}"), "rescue-kit").is_err());
     }
 
     #[test]

@@ -138,15 +138,23 @@ fn objection(new: &Cert, old: &Cert, inventory: &Inventory) -> Option<(String, &
         ));
     }
     let again = "copy it again: rescue-kit ca export --out DIR";
+    // Every old kubeconfig has an earlier certificate of the same CA.
+    let earlier = "copy it again: rescue-kit ca export --out DIR; if the installed one is wrong, undo its run: rescue-kit runs list";
     let end = defect::validity(new, inventory.at, RenewBefore::USUAL);
     let (why, hint) = if let Some(why) = new.flaw_as_issuer() {
         (why, again)
     } else if let Some(why) = limit(new, old) {
         (why, "have it renewed again, with the usages of the old one")
     } else if new.not_after < old.not_after {
-        // Every old kubeconfig has an earlier certificate of the same CA.
-        let hint = "copy it again: rescue-kit ca export --out DIR; if the installed one is wrong, undo its run: rescue-kit runs list";
-        (format!("ends earlier, at {}", new.not_after), hint)
+        (format!("ends earlier, at {}", new.not_after), earlier)
+    } else if new.not_after == old.not_after
+        && new.not_before < old.not_before
+        && old.not_before <= inventory.at
+    {
+        (
+            format!("begins earlier, at {}, and ends no later", new.not_before),
+            earlier,
+        )
     } else if let Some(Defect::NotYetValid(at)) = end {
         (
             format!("is not valid before {at}"),

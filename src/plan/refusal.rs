@@ -40,6 +40,8 @@ pub(super) fn why_unable_to_sign(
     };
     let text = first.text(now);
     let may_get_key = authority.may_get_key(inventory);
+    // `cp` would write into the file that is there, to which a copied tree can have a second link.
+    let put = "with `install -m 600`, not `cp`";
     Some(match first {
         Defect::Expired(_) => {
             let remedy = if authority.pairs() == Some(true)
@@ -69,12 +71,12 @@ pub(super) fn why_unable_to_sign(
         Defect::KeyMismatch => (
             Code::CaKeyUnusable,
             about(key, text),
-            Remedy::from("if this node may keep it, put the key of this CA there").or(Remedy::RequestCertificates),
+            Remedy::from(format!("if this node may keep it, put the key of this CA there, {put}")).or(Remedy::RequestCertificates),
         ),
         Defect::KeyUnreadable(_) => (
             Code::CaKeyUnusable,
             about(key, text),
-            Remedy::from("if this node may keep it, put the key there, unencrypted").or(Remedy::RequestCertificates),
+            Remedy::from(format!("if this node may keep it, put the key there, unencrypted, {put}")).or(Remedy::RequestCertificates),
         ),
         Defect::NotYetValid(_) => {
             // With a clock that is right, the CA was made while the clock ran ahead.

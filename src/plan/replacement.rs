@@ -111,7 +111,7 @@ impl Issued<'_> {
             ));
         }
         parts.push((Slot::ClientCert, self.staged()));
-        if !self.reuses() {
+        if self.writes_key() {
             parts.push((Slot::ClientKey, self.staged()));
         }
         if self.mistrusts || blank {
@@ -123,14 +123,14 @@ impl Issued<'_> {
 
     fn pair(&self, cert: &Path, key: &Path, key_mode: usize) -> Vec<Replacement> {
         let mut all = Vec::new();
-        if !self.reuses() {
+        if self.writes_key() {
             let part = (Slot::Key, self.staged());
-            all.push(Replacement::file(
-                key,
-                vec![part],
-                self.mode(key_mode),
-                "new key",
-            ));
+            let why = if self.reuses() {
+                "the old key, written again"
+            } else {
+                "new key"
+            };
+            all.push(Replacement::file(key, vec![part], self.mode(key_mode), why));
         }
         let part = (Slot::Cert, self.staged());
         all.push(Replacement::file(
@@ -188,6 +188,11 @@ impl Issued<'_> {
 
     pub(super) fn reuses(&self) -> bool {
         self.stage.recipe.key == KeyPlan::Reuse
+    }
+
+    /// The flaw of a credential can be the form of its key's file.
+    fn writes_key(&self) -> bool {
+        !self.reuses() || self.credential.flaw.is_some()
     }
 
     /// The profile's permission bits for the credential's first or second file.

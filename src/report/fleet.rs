@@ -8,7 +8,7 @@
 //! | `rescue_kit_fleet_conflicts{kind}` | how many things of this kind do not fit together |
 
 use crate::diagnose::fleet::{Conflict, ConflictKind, Fleet, Host, State};
-use crate::pki::name::printable;
+use crate::pki::name::{printable, word};
 use crate::report::hint::hint;
 use crate::report::prometheus::{Sample, family};
 use crate::report::text::{Paint, Tone, column, labelled};
@@ -20,7 +20,7 @@ const NAME: usize = 26;
 pub fn text(fleet: &Fleet, all: bool, paint: &dyn Paint) -> String {
     let mut out = format!("{}\n", paint.paint(Tone::Heading, &headline(fleet)));
     if let Some(next) = &fleet.next {
-        let (host, at) = (printable(&next.host), next.not_after.date());
+        let (host, at) = (word(&next.host), next.not_after.date());
         out.push_str(&format!(
             "next    {} on {host} {} ({at})\n",
             printable(&next.id),
@@ -76,7 +76,7 @@ fn line(host: &Host, width: usize, paint: &dyn Paint) -> String {
         State::Attention => Tone::Warn,
         State::Ok => Tone::Good,
     };
-    let name = column(&printable(&host.name), width);
+    let name = column(&word(&host.name), width);
     let state = format!("{:<9}", host.state.word());
     let label = format!("{:<width$} {state}", "");
     labelled(

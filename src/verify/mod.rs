@@ -109,10 +109,13 @@ pub fn verify(inventory: &Inventory) -> Verification {
         checks.extend(of_credential(credential, inventory));
     }
     for pair in &inventory.key_pairs {
-        let why = match pair.pairs() {
-            Some(true) => None,
-            Some(false) => Some("has a public key that does not match its private key".to_owned()),
-            None => Some("lacks a key, or it cannot be read".to_owned()),
+        let why = match (pair.pairs(), &pair.private) {
+            (Some(true), _) => None,
+            (Some(false), _) => {
+                Some("has a public key that does not match its private key".to_owned())
+            },
+            (None, Observed::Unknown(why)) => Some(format!("has a key that {why}")),
+            (None, _) => Some("lacks a key, or it cannot be read".to_owned()),
         };
         checks.push(Check::new(CheckKind::Pair, &pair.id, why));
     }

@@ -1264,3 +1264,91 @@ fn the_answer_of_an_abandoned_run_is_not_installed_again() {
         refused 'was installed before' csr install asked --yes"#;
     with_stick("ext4", script);
 }
+
+#[test]
+fn the_first_of_two_answers_to_a_request_does_not_replace_the_second() {
+    let script = r#"rk csr generate --all --only apiserver --out stick/cp1
+        sign() { rk csr sign stick/cp1 --without-digest --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" "$@"; }
+        sign; cp stick/cp1/apiserver.crt first
+        export RESCUE_KIT_NOW="$(date -u -d '1 hour' +%FT%TZ)"
+        sign --again --max-validity 90d; rk csr install stick/cp1 --yes
+        cp first stick/cp1/apiserver.crt; refused 'begins before the installed certificate' csr install stick/cp1 --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn an_earlier_request_for_another_id_of_the_same_file_is_not_installed() {
+    let script = r#"rm -r root; cp -a "$RESCUE_KIT_LAB/trees/kubespray/fresh" root; own=root/etc/ssl/etcd/ssl
+        ask() {
+            rk csr generate --all --only "$2" --out "stick/$1"
+            rk csr sign "stick/$1" --without-digest --profile kubespray --ca-cert $own/ca.pem --ca-key $own/ca-key.pem --allow-subject etcd-member-cp2
+        }
+        ask 1 etcd-peer; ask 2 etcd-server,etcd-peer; rk csr install stick/2 --yes
+        refused 'answers an earlier request' csr install stick/1 --yes"#;
+    let lab = crate::harness::lab().display().to_string();
+    with_stick("ext4", &script.replace("$RESCUE_KIT_LAB", &lab));
+}
+
+#[test]
+fn a_request_from_a_clock_that_ran_ahead_does_not_stay_the_newest() {
+    let script = r#"rk csr generate --all --only apiserver,admin.conf --out stick/1 --now "$(date -u -d '30 days' +%FT%TZ)"
+        rk csr generate --all --only apiserver --san lb.example --out stick/2
+        rk csr sign stick/2 --without-digest --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+        rk csr install stick/2 --yes --output json | grep '"waiting":\["admin.conf"\]'
+        cmp stick/2/apiserver.crt "$pki/apiserver.crt""#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_plan_says_that_an_intermediate_ca_ends_before_its_answer() {
+    let script = r#"rk csr generate --all --only apiserver --out stick/cp1
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=below -days 40 -CA "$pki/ca.crt" -CAkey "$pki/ca.key" -keyout below.key -out below.crt
+        { openssl x509 -req -in stick/cp1/apiserver.csr -CA below.crt -CAkey below.key -copy_extensions copyall -days 365; cat below.crt; } >stick/cp1/apiserver.crt
+        rk csr install stick/cp1 --check | grep 'but its intermediate CA ends on'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_backup_on_a_stick_does_not_undo_an_abandoned_phase() {
+    let script = r#"rk ca rotate begin ca --out new --yes; rk ca rotate trust --from new --yes
+        RESCUE_KIT_NOW="$(date -u -d '1 hour' +%FT%TZ)" carry_backup
+        export RESCUE_KIT_NOW="$(date -u -d '2 hours' +%FT%TZ)"
+        rk ca rotate sign --from new --yes; run=$(ls root/var/lib/rescue-kit/runs | tail -1)
+        sed -i '$d' "root/var/lib/rescue-kit/runs/$run/journal.jsonl"; rk runs abandon "$run" --yes
+        refused 'would undo the rotation' backup restore stick/backup-* --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_former_certificate_of_a_ca_with_the_same_end_is_refused() {
+    let script = r#"mkdir stick/ca; touch index; echo 01 >serial
+        printf '[ca]\ndefault_ca=c\n[c]\ndatabase=index\nserial=serial\nnew_certs_dir=.\ndefault_md=sha256\npolicy=p\ncopy_extensions=copyall\nunique_subject=no\n[p]\nCN=supplied\n' >config
+        openssl x509 -x509toreq -in "$pki/ca.crt" -key "$pki/ca.key" -copy_extensions copyall -out request
+        issue() { openssl ca -batch -notext -config config -selfsign -keyfile "$pki/ca.key" -in request -enddate 20600101000000Z "$@"; }
+        issue -startdate 20200101000000Z -out stick/ca/ca.crt; issue -out "$pki/ca.crt"
+        refused 'begins earlier' run --ca-from stick/ca --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_reused_key_gets_a_form_that_kubernetes_reads() {
+    let script = r#"openssl pkey -in "$pki/apiserver.key" -out before; sed -i '1s/^/ /' "$pki/apiserver.key"
+        rk run --key reuse --yes; openssl pkey -in "$pki/apiserver.key" | cmp - before; rk verify"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_certificate_that_only_the_kubelets_flags_name_is_signed_on_the_terms_of_its_serving_one() {
+    let script = r#"mkdir root/etc/tls; printf 'tlsCertFile: /etc/tls/own.crt\ntlsPrivateKeyFile: /etc/tls/own.key\n' >>root/var/lib/kubelet/config.yaml
+        ask() {
+            openssl req -x509 -newkey rsa:2048 -nodes -subj "$1" -days 1 -CA "$pki/ca.crt" -CAkey "$pki/ca.key" -keyout root/etc/tls/own.key -out root/etc/tls/own.crt \
+                -addext basicConstraints=CA:FALSE -addext "subjectAltName=DNS:$2" -addext extendedKeyUsage=serverAuth
+            rm -rf stick/cp1; rk csr generate --all --only kubelet-own --out stick/cp1
+        }
+        set -- csr sign stick/cp1 --without-digest --node cp1 --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+        ask /O=system:masters/CN=system:node:cp1 cp1; refused system:masters "$@"
+        ask /O=system:nodes/CN=system:node:cp1 kubernetes; refused 'names.*kubernetes' "$@"
+        ask /O=system:nodes/CN=system:node:cp1 cp1; rk "$@"; rk csr install stick/cp1 --yes
+        cmp stick/cp1/kubelet-own.crt root/etc/tls/own.crt"#;
+    with_stick("ext4", script);
+}

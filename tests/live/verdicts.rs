@@ -51,6 +51,27 @@ fn a_lost_binding_of_the_administrators_is_no_dead_api_server() {
 }
 
 #[test]
+fn a_full_priority_level_of_the_administrators_is_no_dead_api_server() {
+    let lab = ControlPlane::one();
+    let small = r#"kubectl patch prioritylevelconfiguration global-default --type merge --patch '{
+        "metadata": {"annotations": {"apf.kubernetes.io/autoupdate-spec": "false"}},
+        "spec": {"limited": {"nominalConcurrencyShares": 0, "borrowingLimitPercent": 0}}}'"#;
+    lab.shell("cp1", &format!("{ADMIN} {small}"));
+    // A request whose body never ends keeps its seat.
+    let admin = "kubectl --kubeconfig /etc/kubernetes/admin.conf";
+    let endless = format!(
+        "tail -f /dev/null | {admin} create --raw /api/v1/namespaces/default/configmaps -f -"
+    );
+    lab.shell("cp1", &format!("systemd-run sh -c '{endless}'"));
+    let ask = format!("{admin} get namespaces --request-timeout 2s");
+    lab.wait("a full level", || {
+        lab.exec("cp1", &["sh", "-c", &ask]).code != 0
+    });
+    let ran = lab.kit("cp1", &["verify"]).ok();
+    assert!(last_words(&ran).starts_with("this node works"), "{ran:?}");
+}
+
+#[test]
 fn what_refuses_new_objects_is_named_and_taken_out_of_the_way() {
     let lab = ControlPlane::one();
     expire_due(&lab);

@@ -277,6 +277,22 @@ fn a_node_does_not_work_if_neither_systemd_nor_a_component_says_so() {
 }
 
 #[test]
+fn any_expired_file_may_stop_a_unit_whose_flags_systemd_did_not_show() {
+    let mut seen = recorded("live-dead");
+    let layout = profile(&seen);
+    let expired = seen.credential("apiserver").unwrap().cert().unwrap();
+    let files = [(
+        "/etc/tls/own.crt".into(),
+        expired.to_pem().into_bytes().into(),
+    )];
+    assert!(crate::ops::outage::of_files(&seen, &layout, &files).is_none());
+    seen.facts
+        .add(crate::node::facts::UNANSWERED, "kubelet", "timeout");
+    let outage = crate::ops::outage::of_files(&seen, &layout, &files);
+    assert_eq!(outage.unwrap().stops, ["kubelet"]);
+}
+
+#[test]
 fn nothing_is_restarted_while_a_certificate_is_left_out_that_the_proof_needs() {
     let seen = recorded("live-dead");
     for (skip, restarts) in [("apiserver-etcd-client", false), ("scheduler.conf", true)] {

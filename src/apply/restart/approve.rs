@@ -1,6 +1,5 @@
 //! Approves the requests of kubelets for serving certificates, if the operator asked for it.
 
-use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -10,9 +9,8 @@ use crate::apply::restart::control::millis;
 use crate::apply::restart::wait::{Stopped, Wait, Waited};
 use crate::apply::restart::{ANSWER, GateError, ProcessController};
 use crate::host::kube::{Kube, KubeError};
-use crate::node::facts::Facts;
 use crate::node::profile::Role;
-use crate::observe::live::serving::{self, Kubelet};
+use crate::observe::live::serving::{self, Kubelet, why_foreign};
 use crate::pki::name::word;
 use crate::pki::san::San;
 use crate::plan::step::NamedRequest;
@@ -169,32 +167,13 @@ fn why_not(request: &Value, typed: &NamedRequest, of_control_planes: &[San]) -> 
     ))
 }
 
-/// Why a request is not for this node alone; `None` if it is.
-fn why_foreign(request: &Value, node: &str, facts: &Facts) -> Option<String> {
-    let names = match serving::names(request, node) {
-        Ok(names) => names,
-        Err(why) => return Some(why),
-    };
-    let addresses = facts.all("fact:addresses").iter();
-    let addresses: Vec<IpAddr> = addresses
-        .filter_map(|fact| fact.value.parse().ok())
-        .collect();
-    let hostname = facts.first("fact:hostname").map(|fact| fact.value.as_str());
-    let is_own = |san: &San| match san {
-        San::Dns(name) => name == node || Some(name.as_str()) == hostname,
-        San::Ip(ip) => addresses.contains(ip),
-        _ => false,
-    };
-    let foreign = names.iter().find(|san| !is_own(san));
-    foreign.map(|san| format!("{san} is no name or address of this node"))
-}
-
 #[cfg(test)]
 mod tests {
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
 
     use super::*;
+    use crate::node::facts::Facts;
 
     fn why(user: &str, group: &str, sans: &[San]) -> Option<String> {
         let text = serving::tests::text(user, group, sans);

@@ -51,8 +51,8 @@ impl ProcessController<'_> {
     /// Stops a static pod without the container runtime: hides its manifest, waits until its ports are closed and restores the
     /// manifest.
     ///
-    /// Fails if the kubelet has not reached the API server since it started, because such a kubelet stops no pods.
-    pub(super) fn cycle_manifest(&self, consumer: &Consumer) -> Result<String, ConvergeError> {
+    /// Returns whether the pod stopped. A kubelet that has not reached the API server since it started stops no pods.
+    pub(super) fn cycle_manifest(&self, consumer: &Consumer) -> Result<bool, ConvergeError> {
         self.set_aside(consumer)?;
         let own = self.inventory.live.iter().flat_map(|live| &live.ports);
         let own: Vec<_> = own.filter(|port| port.consumer == consumer.id).collect();
@@ -61,11 +61,7 @@ impl ProcessController<'_> {
             seen.all(|served| served == Observed::Absent).then_some(())
         });
         self.put_back(consumer)?;
-        if silent.is_none() {
-            let why = "it did not stop after its manifest was hidden; the kubelet stops no pod before it has reached the API server";
-            return Err(control("stop", &consumer.id, why));
-        }
-        Ok("its manifest was hidden and restored".to_owned())
+        Ok(silent.is_some())
     }
 
     /// Waits until the kubelets of all nodes report.

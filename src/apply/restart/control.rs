@@ -31,10 +31,15 @@ impl ProcessController<'_> {
                 if self.manifest(consumer).is_ok() {
                     self.put_back(consumer)?;
                 }
-                // If neither way works, the runtime is the first cause.
-                let otherwise = |first| self.cycle_manifest(consumer).or(Err(first));
-                done.seen
-                    .push(self.remove_pod(consumer, name).or_else(otherwise)?);
+                let stopped = match self.remove_pod(consumer, name) {
+                    Err(_)
+                        if self.manifest(consumer).is_ok() && self.cycle_manifest(consumer)? =>
+                    {
+                        "its manifest was hidden and restored".to_owned()
+                    },
+                    removed => removed?,
+                };
+                done.seen.push(stopped);
             },
             RestartKind::Systemd(unit) => {
                 let shown =

@@ -101,7 +101,9 @@ impl GateError {
                 "to go on without a node, whose pods are then evicted: kubectl -n kube-node-lease delete lease NODE".to_owned()
             },
             Self::Stalled(_)
-            | Self::Etcd(EtcdError::Https(HttpsError::Tls(TlsError::TimedOut { .. }))) => "see whether a program fills that port: ss -tnp | cat -v".to_owned(),
+            | Self::Etcd(EtcdError::Https(
+                HttpsError::Tls(TlsError::TimedOut { .. }) | HttpsError::Unanswered(_),
+            )) => "see whether a program fills that port: ss -tnp | cat -v".to_owned(),
             _ => String::new(),
         }
     }

@@ -216,6 +216,7 @@ fn install(
         (folder, Files::open(folder)?)
     };
     let answers = install::answers(&target, (name, &files), only)?;
+    context.waiting.get_or_init(|| answers.waiting.clone());
     // Also with --quiet: somebody may have deleted an answer, so that a leaked key stays.
     if !answers.waiting.is_empty() {
         stderr(&labelled(

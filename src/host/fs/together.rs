@@ -36,7 +36,7 @@ pub enum Readers {
 
 /// Writes new files into a directory of this host, and creates the directory if it is missing. Replaces no file.
 ///
-/// After a crash, the next call in the same directory removes what was written, or completes it if everything was.
+/// After a crash, the next call in the same directory removes what was written, or completes it if a part is in place.
 pub fn write_together(
     directory: &Path,
     files: &[NewFile],
@@ -182,6 +182,10 @@ impl RunDir {
             if !list.lines().all(is_right) {
                 return Err(StoreError::Exists { path });
             }
+            // If no file was moved, nobody relies on them; and a copy from a stick can hide any.
+            if list.lines().all(|name| stage.exists(name).unwrap_or(true)) {
+                stage.remove_file(LIST)?;
+            }
             self.put_in_place(&stage, &mut Vec::new())?;
         }
         self.remove_tree(STAGE)
@@ -254,6 +258,23 @@ mod tests {
         let written = write_together(place.path(), &new, Readers::Owner);
         assert!(matches!(written, Err(StoreError::Exists { path }) if path == at("ca.crt")));
         assert_eq!(fs::read(at("ca.crt")).unwrap(), b"theirs");
+    }
+
+    #[test]
+    fn hidden_files_of_which_none_was_moved_are_removed() {
+        let place = tempfile::tempdir().unwrap();
+        let stage = place.path().join(STAGE);
+        fs::create_dir(&stage).unwrap();
+        for (name, text) in [("a", "planted"), ("b", "planted"), (LIST, "a\nb")] {
+            fs::write(stage.join(name), text).unwrap();
+        }
+        write_together(
+            place.path(),
+            &[("a", b"new"), ("b", b"new")],
+            Readers::Owner,
+        )
+        .unwrap();
+        assert_eq!(fs::read(place.path().join("a")).unwrap(), b"new");
     }
 
     #[test]

@@ -27,6 +27,9 @@ pub enum HttpsError {
     /// The connection or the TLS handshake failed.
     #[error(transparent)]
     Tls(#[from] TlsError),
+    /// The handshake succeeded, but no answer came in time.
+    #[error(transparent)]
+    Unanswered(TlsError),
     #[error("the certificate of {at} is not accepted: {why}")]
     Distrusted { at: SocketAddr, why: Distrust },
     /// The server does not accept the client's certificate, or requires one and got none.
@@ -200,9 +203,10 @@ impl Client {
                     alert: format!("{alert:?}"),
                 }
             },
-            None if established && error.kind() != ErrorKind::TimedOut => {
-                HttpsError::Lost { at, source: error }
+            None if established && error.kind() == ErrorKind::TimedOut => {
+                HttpsError::Unanswered(wire.explain(error))
             },
+            None if established => HttpsError::Lost { at, source: error },
             _ => HttpsError::Tls(wire.explain(error)),
         }
     }

@@ -344,7 +344,7 @@ fn distinguishes_dead_slow_and_plain_http_servers() {
     };
     let error = get(&quick).unwrap_err();
     assert!(
-        matches!(error, HttpsError::Tls(TlsError::TimedOut { .. })),
+        matches!(error, HttpsError::Unanswered(TlsError::TimedOut { .. })),
         "{error}"
     );
 

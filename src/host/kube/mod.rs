@@ -62,6 +62,14 @@ impl KubeError {
             _ => None,
         }
     }
+
+    /// Whether the API server took the request, and then let it wait or refused it for its load.
+    pub fn may_be_throttled(&self) -> bool {
+        matches!(
+            self,
+            Self::Status { code: 429, .. } | Self::Https(HttpsError::Unanswered(_))
+        )
+    }
 }
 
 /// A lease (`coordination.k8s.io/v1`), which names the leader of a component.

@@ -272,6 +272,10 @@ fn a_certificate_that_the_library_cannot_read_is_returned_only_with_its_key() {
         let server = OpenSsl::start(dir.path(), made, version);
         served(server.1, None, LONG).unwrap();
     }
+    let other = tempfile::tempdir().unwrap();
+    let options = "-tls1_2 -sigalgs ECDSA+SHA256";
+    let server = OpenSsl::start(other.path(), &made.replace("P-256", "P-384"), options);
+    served(server.1, None, LONG).unwrap();
     let text = std::fs::read(dir.path().join("cert.pem")).unwrap();
     let copied = Pair {
         cert: Cert::all_from_pem(&text).unwrap().remove(0),

@@ -4,9 +4,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{
-    verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
-};
+use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 
@@ -59,8 +57,16 @@ fn by_key_alone(
     let Some(leaf) = Cert::from_der(leaf).ok().filter(|leaf| !is_short(leaf)) else {
         return Ok(HandshakeSignatureValid::assertion());
     };
-    let known = crypto().signature_verification_algorithms;
-    verify_tls13_signature_with_raw_key(message, &leaf.spki.into(), signed, &known)
+    // In TLS 1.2, a scheme does not name the curve, so it has several algorithms.
+    let known = crypto().signature_verification_algorithms.mapping.iter();
+    let mut algorithms = known
+        .filter(|(scheme, _)| *scheme == signed.scheme)
+        .flat_map(|(_, algorithms)| *algorithms);
+    let (key, signature) = (leaf.public_bits(), signed.signature());
+    algorithms
+        .any(|one| one.verify_signature(key, message, signature).is_ok())
+        .then(HandshakeSignatureValid::assertion)
+        .ok_or(Error::InvalidCertificate(CertificateError::BadSignature))
 }
 
 impl ServerCertVerifier for Witness {

@@ -112,6 +112,9 @@ pub enum KubeconfigError {
     /// client-go refuses such a cluster (`transport.TLSConfigFor`).
     #[error("cannot be used: its insecure-skip-tls-verify excludes a CA, but it has one")]
     Insecure,
+    /// client-go refuses such a cluster (`clientcmd`, `validateClusterInfo`).
+    #[error("cannot be used: its cluster names a file beside its CA")]
+    TwoAuthorities,
     /// client-go refuses such a user (`clientcmd`, `validateAuthInfo`).
     #[error("cannot be used: its user {0}")]
     Login(&'static str),
@@ -169,6 +172,11 @@ impl Kubeconfig {
             return Err(KubeconfigError::Shape { part: "proxy-url" });
         }
         let ca = material(&root, to, "certificate-authority")?;
+        if matches!(ca, Material::Embedded(_))
+            && name_in(&root, to, "certificate-authority").is_some()
+        {
+            return Err(KubeconfigError::TwoAuthorities);
+        }
         if ca != Material::Absent && is_set(&root, to, "insecure-skip-tls-verify")? {
             return Err(KubeconfigError::Insecure);
         }

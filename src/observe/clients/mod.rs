@@ -47,7 +47,7 @@ pub struct Access<'a> {
 
 impl<'a> Access<'a> {
     /// A client of this node's API server that uses the first administrator credential that is valid now and has its rights. A
-    /// role binding may be lost, and with it the rights of all but one.
+    /// role binding may be lost, and any user of the API can fill the priority level of all but `system:masters`.
     pub fn kube(&self, timeout: Duration) -> Result<Kube, ClientError> {
         let now = crate::host::clock::system_now();
         let is_valid = |id: &&String| {
@@ -65,8 +65,12 @@ impl<'a> Access<'a> {
         }
         let (first, others) = valid.split_first().ok_or(ClientError::NoAdmin)?;
         let kube = self.kube_as(first, timeout)?;
-        // If the API server does not answer, the others do not help.
-        if others.is_empty() || kube.is_administrator().unwrap_or(true) {
+        let is_best = || match kube.is_administrator() {
+            Ok(is_administrator) => is_administrator,
+            // If the API server does not answer at all, the others do not help.
+            Err(error) => !error.may_be_throttled(),
+        };
+        if others.is_empty() || is_best() {
             return Ok(kube);
         }
         let mut others = others
@@ -122,10 +126,24 @@ impl<'a> Access<'a> {
 
     /// A client of etcd's peer port, which lists the members even without a quorum.
     pub fn peer(&self, timeout: Duration) -> Result<Client, ClientError> {
-        let etcd = self.with_role(Role::Etcd)?;
-        let mut ports = self.ports(&etcd.id);
-        let (at, served) = ports.nth(1).ok_or(ClientError::NoPeerPort)?;
+        let (at, served) = self.peer_port()?;
         self.client(at, served, served, timeout)
+    }
+
+    /// A client of the peer port of another member.
+    pub fn peer_at(
+        &self,
+        at: SocketAddr,
+        name: &San,
+        timeout: Duration,
+    ) -> Result<Client, ClientError> {
+        let (_, served) = self.peer_port()?;
+        self.named_client(at, name.to_string(), served, served, timeout)
+    }
+
+    fn peer_port(&self) -> Result<(SocketAddr, &'a str), ClientError> {
+        let mut ports = self.ports(&self.with_role(Role::Etcd)?.id);
+        ports.nth(1).ok_or(ClientError::NoPeerPort)
     }
 
     /// The container runtime, at the socket in the kubelet's configuration, or else at the first default socket that exists.

@@ -11,6 +11,7 @@ use crate::host::cri::{Container, ContainerDetail, ContainerState, Cri};
 use crate::host::fs::rights::FIRST_USER;
 use crate::host::process_log;
 use crate::host::systemd::{self, Unit};
+use crate::node::facts::{Facts, UNANSWERED};
 use crate::node::inventory::CredentialState;
 use crate::node::last_error::{last_error, last_error_about};
 use crate::node::live_state::{Identity, Obstacle, ObstacleKind, Other, Running};
@@ -46,7 +47,8 @@ pub(super) fn look(
         .map(|consumer| {
             let mut is_starting = false;
             let (identity, state) = match &consumer.restart {
-                RestartKind::Systemd(name) => match shown(name, obstacles) {
+                RestartKind::Systemd(name) => match shown(name, &access.inventory.facts, obstacles)
+                {
                     Ok(unit) => {
                         is_starting = unit.sub == "start" && unit.pid != 0;
                         of_unit(name, &unit)
@@ -77,14 +79,19 @@ pub(super) fn look(
 }
 
 /// What systemd says about a unit, or why it says nothing.
-fn shown(name: &str, obstacles: &mut Vec<Obstacle>) -> Result<Unit, String> {
+fn shown(name: &str, facts: &Facts, obstacles: &mut Vec<Obstacle>) -> Result<Unit, String> {
     if !systemd::is_running() {
         return Err("systemd does not run here".to_owned());
     }
-    let unit = match systemd::show(name) {
+    // If it did not answer a moment ago, the files that only the flags of the process name were not read.
+    let earlier = facts.all(UNANSWERED).iter().find(|fact| fact.value == name);
+    let shown = match earlier {
+        Some(fact) => Err(fact.why.clone()),
+        None => systemd::show(name).map_err(|error| with_causes(&error)),
+    };
+    let unit = match shown {
         Ok(unit) => unit,
-        Err(error) => {
-            let why = with_causes(&error);
+        Err(why) => {
             obstacles.push(Obstacle {
                 kind: ObstacleKind::Systemd,
                 subject: name.to_owned(),

@@ -168,7 +168,7 @@ fn homes(target: &Target, users: &[String]) -> Result<Vec<(String, PathBuf)>, Ac
         let known = accounts.iter().find(|account| account.name == *user);
         let known = known.ok_or_else(|| {
             let why = format!("/etc/passwd has no user `{user}`");
-            AccessError::refused(why, "name one that has a home there: --for USER")
+            AccessError::refused(why, "name one that has a home there: --for USER; for a user of a directory service: rescue-kit kubeconfig user --client-name NAME --out FILE")
         })?;
         let home = (known.name.clone(), known.home.clone());
         if !homes.contains(&home) {

@@ -151,7 +151,7 @@ pub fn generate(
     };
     let per_core = usize::from(due.iter().any(is_slow));
     let made = parallel::each(due, per_core, |due| make_one(target, inventory, due))?;
-    let name = run_dir::name(inventory.at)?;
+    let name = run_dir::name_after(&target.state.names(&requests_dir(target))?, inventory.at)?;
     let manifest = manifest(&name, inventory, &target.profile.name, due, &made);
     let all = target.state.run_dir(&requests_dir(target), true)?;
     let dir = target

@@ -179,7 +179,9 @@ fn open_requests<'a>(
 
 /// Somebody may have kept the answer to a request that the operator took back. An earlier request stays valid all the same.
 fn is_unlike_newest(id: &str, given: &Given, pending: &[Pending], inventory: &Inventory) -> bool {
-    let newest = pending.iter().find_map(|one| one.manifest.entry(id));
+    let own = pending.iter().find_map(|one| one.manifest.entry(id));
+    let mut all = pending.iter().flat_map(|one| &one.manifest.requests);
+    let newest = own.and_then(|own| all.find(|entry| entry.shares_file_with(own)));
     let in_place = inventory.credential(id).and_then(CredentialState::cert);
     newest
         .zip(given.chain.first())
@@ -252,13 +254,13 @@ fn asked(
 fn given(
     files: &Files,
     id: &str,
-    (pending, history): (&[Pending], &History),
+    (all, history): (&[Pending], &History),
     inventory: &Inventory,
 ) -> Result<Result<Given, Vec<Finding>>, CsrError> {
     let file = format!("{id}.crt");
     let refuse = |why: &str, hint: &str| Ok(Err(vec![refusal(id, &format!("{file} {why}"), hint)]));
     // Newest first.
-    let requests = pending.iter();
+    let requests = all.iter();
     let requests = requests.filter_map(|one| Some((one, one.manifest.entry(id)?)));
     let requests: Vec<(&Pending, &Entry)> = requests.collect();
     // Before the file is read: a stick can have any number of them.
@@ -287,12 +289,16 @@ fn given(
     let answered = certs.iter().filter_map(asks).min().unwrap_or(0);
     let (pending, entry) = requests[answered];
     let in_place = inventory.credential(id).and_then(CredentialState::cert);
-    let was_installed = |(_, later): &(&Pending, &Entry)| history.installed_at(later).is_some();
+    // Several ids can share a file.
+    let later = all.iter().take_while(|one| one.path != pending.path);
+    let mut later = later
+        .flat_map(|one| &one.manifest.requests)
+        .filter(|later| later.shares_file_with(entry));
     if answered > 0
         && in_place
             .and_then(asks)
             .is_some_and(|index| index <= answered)
-        || requests[..answered].iter().any(was_installed)
+        || later.any(|later| history.installed_at(later).is_some())
     {
         return refuse(
             "answers an earlier request, and a certificate for that or a later one was installed",
@@ -330,6 +336,13 @@ fn given(
         return refuse(
             "has the installed key, and is older than the newest request",
             "have the newest request signed, or create one with a new key: rescue-kit csr generate --out DIR",
+        );
+    }
+    let is_answered = history.installed_at(entry) >= Some(pending.manifest.at);
+    if reuses && is_answered && in_place.is_some_and(|old| chain[0].not_before < old.not_before) {
+        return refuse(
+            "begins before the installed certificate, which answers the same request",
+            "remove it from the folder; for a new request: rescue-kit csr generate --out DIR",
         );
     }
     let answer = Answer {

@@ -429,7 +429,7 @@ impl Signing<'_> {
     /// decides where kubeadm's names tell the CAs apart, and else the operator.
     fn is_of_other_ca(&self, entry: &Entry) -> bool {
         let profile = self.profile;
-        let Some(rule) = profile.credential.get(&entry.id) else {
+        let Ok(rule) = terms::credential(&entry.id, profile) else {
             return false;
         };
         let is_for_etcd = ETCD_CAS.contains(&rule.signer.as_str());

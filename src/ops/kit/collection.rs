@@ -83,7 +83,7 @@ fn listed(name: &str, text: Option<&str>) -> Value {
 }
 
 fn pack(manifest: &str, list: &str) -> io::Result<Vec<u8>> {
-    let gzip = GzBuilder::new().write(Vec::new(), Compression::best());
+    let gzip = GzBuilder::new().write(Vec::new(), Compression::fast());
     let mut archive = Builder::new(gzip);
     let mut append = |name: &str, text: &str, kind: EntryType, mode: u32| {
         let mut header = Header::new_ustar();

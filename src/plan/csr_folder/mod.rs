@@ -191,6 +191,11 @@ impl Issuer {
 }
 
 impl Entry {
+    /// Whether the answers to both requests would go to the same file.
+    pub fn shares_file_with(&self, other: &Self) -> bool {
+        self.id == other.id || self.serves.iter().any(|id| other.serves.contains(id))
+    }
+
     pub fn request_file(&self) -> String {
         format!("{}.csr", self.id)
     }

@@ -155,7 +155,7 @@ impl Terms {
         let logs_in = is_limited(profile)
             || asks.extended_usages.is_empty()
             || !asks.extended_usages.iter().all(is_server);
-        let Some(rule) = profile.credential.get(&entry.id) else {
+        let Ok(rule) = credential(&entry.id, profile) else {
             return Vec::new();
         };
         // A tenant can have the name of any user of the store, so the operator names the user.
@@ -186,7 +186,7 @@ impl Terms {
         profile: &Profile,
         node: Asker,
     ) -> Vec<String> {
-        let create = profile.credential.get(&entry.id).map(|rule| &rule.create);
+        let create = credential(&entry.id, profile).ok().map(|rule| &rule.create);
         let is_own = |name: &str| match node {
             Asker::Claimed(_) => false,
             Asker::Known(_) if is_limited(profile) && is_of_api_server(name) => false,
@@ -219,12 +219,19 @@ impl Terms {
     }
 }
 
-/// The credential of a profile that a request names.
+/// The credential of a profile that a request names. What only the kubelet's flags name (`tlsCertFile`) is in no profile, and gets the
+/// terms of its serving certificate.
 pub fn credential<'a>(id: &str, profile: &'a Profile) -> Result<&'a Credential, Refusal> {
-    profile.credential.get(id).ok_or_else(|| Refusal::Unknown {
-        id: word(id),
-        profile: profile.name.clone(),
-    })
+    let serving = profile.credential.get("kubelet-serving");
+    let serving = serving.filter(|_| id.starts_with("kubelet-"));
+    profile
+        .credential
+        .get(id)
+        .or(serving)
+        .ok_or_else(|| Refusal::Unknown {
+            id: word(id),
+            profile: profile.name.clone(),
+        })
 }
 
 /// Whether clients may know an API server by this name. A node chooses its own when it joins.

@@ -2,6 +2,7 @@
 //! name of any node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -68,14 +69,20 @@ impl<'a> Kubelet<'a> {
     }
 
     /// Reports the newest waiting request of each node.
-    fn checks(&self, listed: &Value) -> Vec<Check> {
+    fn checks(&self, listed: &Value, facts: &Facts) -> Vec<Check> {
         let mut items: Vec<&Value> = listed["items"].as_array().into_iter().flatten().collect();
         items.sort_by_key(|item| (created(item), name(item)));
         let own = items.iter().rfind(|item| self.waits_for(item)).map(|item| {
             let name = name(item);
             let why = format!("{name}, for the kubelet's serving certificate, waits for approval");
-            let hint = "rescue-kit run --approve-serving";
-            Check::new(CheckKind::Approval, self.node, Some(why)).with_hint(hint)
+            let (why, hint) = match why_foreign(item, self.node, facts) {
+                None => (why, "rescue-kit run --approve-serving".to_owned()),
+                Some(foreign) => (
+                    format!("{why}, but {foreign}"),
+                    format!("kubectl certificate deny {name}; systemctl restart kubelet; if the kubelet asks for the same again, correct its addresses (--node-ip)"),
+                ),
+            };
+            Check::new(CheckKind::Approval, self.node, Some(why)).with_hint(&hint)
         });
         let by_node = items
             .into_iter()
@@ -104,7 +111,7 @@ pub(super) fn look(access: &Access, kube: &Kube) -> Vec<Check> {
         return Vec::new();
     };
     match kube.get(&format!("{REQUESTS}?{SERVING}")) {
-        Ok(listed) => kubelet.checks(&listed),
+        Ok(listed) => kubelet.checks(&listed, &access.inventory.facts),
         Err(error) => vec![Check::unchecked(
             CheckKind::Approval,
             "requests of kubelets",
@@ -143,6 +150,26 @@ pub(crate) fn names(request: &Value, node: &str) -> Result<Vec<San>, String> {
         return Err(format!("its subject is {}", wish.subject));
     }
     Ok(wish.sans)
+}
+
+/// Why a request is not for this node alone; `None` if it is.
+pub(crate) fn why_foreign(request: &Value, node: &str, facts: &Facts) -> Option<String> {
+    let names = match names(request, node) {
+        Ok(names) => names,
+        Err(why) => return Some(why),
+    };
+    let addresses = facts.all("fact:addresses").iter();
+    let addresses: Vec<IpAddr> = addresses
+        .filter_map(|fact| fact.value.parse().ok())
+        .collect();
+    let hostname = facts.first("fact:hostname").map(|fact| fact.value.as_str());
+    let is_own = |san: &San| match san {
+        San::Dns(name) => name == node || Some(name.as_str()) == hostname,
+        San::Ip(ip) => addresses.contains(ip),
+        _ => false,
+    };
+    let foreign = names.iter().find(|san| !is_own(san));
+    foreign.map(|san| format!("{san} is no name or address of this node"))
 }
 
 pub(crate) fn name(request: &Value) -> &str {
@@ -295,7 +322,7 @@ pub(crate) mod tests {
             node: "cp1",
             credentials: vec!["own".to_owned()],
         };
-        let checks = kubelet.checks(&json!({ "items": [request] }));
+        let checks = kubelet.checks(&json!({ "items": [request] }), &Facts::default());
         match checks.first().map(|check| &check.outcome) {
             Some(Outcome::Fail(why)) => why.clone(),
             _ => String::new(),
