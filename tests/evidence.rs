@@ -226,6 +226,13 @@ fn a_changed_byte_in_any_file_fails_a_command_in_verify_txt() {
     let key = fs::read_to_string(&signer).unwrap();
     fs::write(&signer, format!("{key}approved\n")).unwrap();
     assert_ne!(audit.shell(&commands[4]).code, 0);
+    fs::write(&signer, key).unwrap();
+    audit.shell(&commands[4]).exits(0);
+    // For grep, a NUL ends a line.
+    audit
+        .shell(r"sed -i '$s/$/\x00approved/' SHA256SUMS.sshsig")
+        .exits(0);
+    assert_ne!(audit.shell(&commands[4]).code, 0);
 }
 
 #[test]

@@ -195,7 +195,13 @@ fn restore(
     }
     let planned = restore::plan_restore(&target, &inventory, &backup, &path)?;
     if planned.is_empty() {
-        return Ok(execution::nothing(context, &target, &inventory, true, &[]));
+        return Ok(execution::nothing(
+            context,
+            &target,
+            &inventory,
+            |_| false,
+            &[],
+        ));
     }
     if !despite_expired {
         restore::refuse_outage(&target, &inventory, &planned, &backup, &path)?;

@@ -21,7 +21,7 @@ use crate::cli::terminal::question::Reply;
 use crate::cli::terminal::{stderr, stdout};
 use crate::host::clock::Stopwatch;
 use crate::node::inventory::Inventory;
-use crate::node::live_state::Outcome;
+use crate::node::live_state::{Check, Outcome};
 use crate::node::location::Place;
 use crate::ops::failure::RescueError;
 use crate::ops::rescue;
@@ -103,16 +103,16 @@ pub(super) fn consent(
     }
 }
 
-/// Reports that there is nothing to do. If the node does not work all the same, the last words say so, and why. If the operator asked for
-/// a part of the certificates only, the others in a copy may have expired.
+/// Reports that there is nothing to do. If the node does not work all the same, the last words say so, and why. The certificates
+/// of a copy that the operator did not ask for may have expired.
 pub(super) fn nothing(
     context: &Context,
     target: &Target,
     inventory: &Inventory,
-    is_part: bool,
+    is_asked: impl Fn(&str) -> bool,
     remaining: &[Remaining],
 ) -> Exit {
-    without_run(context, target, inventory, is_part, remaining, false)
+    without_run(context, target, inventory, is_asked, remaining, false)
 }
 
 /// The same after a controller renewed all that was due, so that this run has nothing to undo and no audit.
@@ -122,21 +122,27 @@ pub(super) fn done_elsewhere(
     inventory: &Inventory,
     policy: &Policy,
 ) -> Exit {
-    let mut checks = verify::verify(inventory).checks.into_iter();
-    let is_left_out = checks
-        .all(|check| !matches!(check.outcome, Outcome::Fail(_)) || !policy.selects(&check.subject));
-    without_run(context, target, inventory, is_left_out, &[], true)
+    without_run(
+        context,
+        target,
+        inventory,
+        |id| policy.selects(id),
+        &[],
+        true,
+    )
 }
 
 fn without_run(
     context: &Context,
     target: &Target,
     inventory: &Inventory,
-    is_part: bool,
+    is_asked: impl Fn(&str) -> bool,
     remaining: &[Remaining],
     changed: bool,
 ) -> Exit {
-    let of_copy = || (!is_part).then(|| verify::verify(inventory));
+    let fails =
+        |check: &Check| matches!(check.outcome, Outcome::Fail(_)) && is_asked(&check.subject);
+    let of_copy = || Some(verify::verify(inventory)).filter(|seen| seen.checks.iter().any(fails));
     let seen = verify::of_running(inventory).or_else(of_copy);
     let verdict = seen.map(|seen| judge(&seen, inventory, &target.profile, None));
     // Then nobody knows whether a component still has to be restarted.

@@ -81,7 +81,7 @@ fn attempt(
             context,
             target,
             &inventory,
-            policy.is_narrowed(),
+            |id| policy.selects(id),
             &plan.remaining,
         )));
     }
@@ -193,7 +193,7 @@ pub(super) fn apply(
             context,
             &target,
             &target.observe(false, Depth::Running)?,
-            plan.policy.is_narrowed(),
+            |id| plan.policy.selects(id),
             &[],
         ));
     }
@@ -206,7 +206,7 @@ pub(super) fn apply(
             context,
             &target,
             &inventory,
-            plan.policy.is_narrowed(),
+            |id| plan.policy.selects(id),
             &[],
         ));
     }

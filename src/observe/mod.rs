@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use crate::host::fs::StoreError;
 use crate::host::fs::disk::Disk;
 use crate::host::systemd;
-use crate::node::facts::{CHANGEABLE, Facts};
+use crate::node::facts::{CHANGEABLE, Fact, Facts, UNANSWERED};
 use crate::node::inventory::{
     AuthorityState, CredentialState, Inventory, KeyFacts, KeyPairState, KubeconfigState, Node,
     Placement, Rotations, Scope, WantedName,
@@ -62,6 +62,8 @@ pub struct ObserveOptions {
     pub known: KnownFlags,
     /// The files of other accounts that added to the profile, each with a file that it named. They may say something else by now.
     pub changeable: Vec<(PathBuf, PathBuf)>,
+    /// The units about which systemd said nothing while the profile was completed. It may lack their files, whatever systemd says later.
+    pub unanswered: Vec<Fact>,
 }
 
 /// Returns the profile with what this node's components read besides the files of its layout.
@@ -75,6 +77,7 @@ pub fn complete(
     facts::from_component(&reader, &profile, facts::KUBELET, &mut facts)?;
     let profile = profile.with_manifests_of(&facts);
     facts::from_others(&reader, &profile, &mut facts)?;
+    look.unanswered = facts.all(UNANSWERED).to_vec();
     let profile = profile.with_discovered(&facts);
     let discovered = profile.discovered_files();
     if !discovered.is_empty() {
@@ -117,6 +120,9 @@ pub fn observe(
 ) -> Result<Inventory, StoreError> {
     let reader = Reader::new(disk, &look.known);
     let mut facts = of_configuration(&reader, profile)?;
+    for unit in &look.unanswered {
+        facts.add(UNANSWERED, &unit.value, &unit.why);
+    }
     let owner = reader.owner(&profile.anchor)?;
     let writers = Writers {
         disk,
@@ -845,7 +851,7 @@ fn key_pairs(
             _ => reader.public(&public_path)?,
         };
         let is_odd = reader.is_odd(&private_path) || reader.is_odd(&public_path);
-        if let Some(why) = flaw.or(is_odd.then_some(FORM)) {
+        if let Some(why) = flaw.or_else(|| is_odd.then_some(FORM)) {
             private = Observed::Unknown(why.to_owned());
         }
         all.push(KeyPairState {
@@ -864,9 +870,9 @@ fn key_pairs(
 /// Why the API server exits with this key for tokens. It parses the key as its PEM label says (client-go, `keyutil.ParsePrivateKeyPEM`).
 fn flaw_for_tokens(text: &[u8]) -> Option<&'static str> {
     let key = PrivateKey::from_pem(text).ok()?;
-    let written = key.to_pem();
-    let end = written.lines().last()?.as_bytes();
-    if !text.windows(end.len()).any(|line| line == end) {
+    let own = pem::blocks(key.to_pem().as_bytes()).ok()?.pop()?;
+    let is_own = |block: &pem::Block| block.tag == own.tag && block.der == own.der;
+    if !pem::blocks(text).ok()?.iter().any(is_own) {
         return Some("has a PEM label that does not fit its content");
     }
     (!key.algorithm()?.signs_tokens())
@@ -931,7 +937,7 @@ pub fn is_other_machine(disk: &Disk, id: Digest) -> Result<bool, StoreError> {
     Ok(own.is_some_and(|own| own != id))
 }
 
-fn path(fact: Option<crate::node::facts::Fact>) -> PathBuf {
+fn path(fact: Option<Fact>) -> PathBuf {
     fact.map(|fact| PathBuf::from(fact.value))
         .unwrap_or_default()
 }

@@ -162,6 +162,7 @@ impl Target {
             depth: Depth::Running,
             known: KnownFlags::default(),
             changeable: Vec::new(),
+            unanswered: Vec::new(),
         };
         Ok(Self {
             disk,

@@ -400,7 +400,10 @@ pub fn reasons(
     policy: &Policy,
 ) -> Vec<String> {
     if let Some(given) = policy.given.get(&credential.id) {
-        let is_new = given.chain.first().map(|cert| &cert.der) != credential.cert().map(|c| &c.der);
+        // The same leaf can come again with a later certificate of its intermediate CA.
+        let end = |chain: &Vec<Cert>| chain.iter().map(|cert| cert.not_after).min();
+        let is_new = given.chain.first().map(|cert| &cert.der) != credential.cert().map(|c| &c.der)
+            || end(&given.chain) > credential.chain.present().and_then(end);
         return Vec::from_iter(is_new.then(|| "was issued elsewhere".to_owned()));
     }
     let mut reasons = match &policy.rotation {

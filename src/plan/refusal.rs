@@ -122,7 +122,7 @@ pub(super) fn taken_file(issued: &Issued, new: &[Replacement]) -> Option<Finding
             .chain(&ca.keys)
     });
     // The API server can read the key for tokens from a certificate, which is then renewed with its key.
-    let pairs = inventory.key_pairs.iter().filter(|_| !issued.reuses());
+    let pairs = inventory.key_pairs.iter().filter(|_| issued.writes_key());
     let of_tokens = pairs.flat_map(|pair| [&pair.public_path, &pair.private_path]);
     let taken: Vec<&PathBuf> = of_cas.chain(of_tokens).collect();
     let content = |path: &Path| {

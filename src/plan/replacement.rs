@@ -191,7 +191,7 @@ impl Issued<'_> {
     }
 
     /// The flaw of a credential can be the form of its key's file.
-    fn writes_key(&self) -> bool {
+    pub(super) fn writes_key(&self) -> bool {
         !self.reuses() || self.credential.flaw.is_some()
     }
 

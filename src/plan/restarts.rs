@@ -280,7 +280,7 @@ fn blocked_start(
 }
 
 /// Why no restart could be proved: the API server does not work, and this plan leaves out a broken certificate with which it or etcd
-/// serves or is asked. The run would never end, and keep the one that brings that certificate from beginning.
+/// serves or is asked, or those of all administrators. The run would never end, and keep the one that brings them from beginning.
 fn blocked_proof(
     changed: &[String],
     inventory: &Inventory,
@@ -297,10 +297,19 @@ fn blocked_proof(
             .filter_map(|port| port.credential.as_ref())
             .chain(&consumer.ask)
     });
-    let broken = needed.find(|id| {
+    let is_broken = |id: &&String| {
         let credential = inventory.credential(id);
         credential.is_some_and(|one| !one.external && stays_broken(one, changed, inventory))
-    })?;
+    };
+    let logs_in = |id: &String| {
+        let is_there = inventory
+            .credential(id)
+            .is_some_and(|one| one.kubeconfig.is_some());
+        changed.contains(id) || is_there && !is_broken(&id)
+    };
+    let of_admin = profile.admin.iter().find(is_broken);
+    let of_admin = of_admin.filter(|_| !profile.admin.iter().any(logs_in));
+    let broken = needed.find(is_broken).or(of_admin)?;
     Some(Remaining {
         consumer: server.id.clone(),
         command: Some("rescue-kit run".to_owned()),

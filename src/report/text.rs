@@ -531,11 +531,6 @@ fn issue(stage: &Stage, now: Utc) -> String {
         &format!("{:26}", ""),
         &end,
     ));
-    let ends = recipe.given.iter().map(|cert| cert.not_after);
-    if let Some(end) = ends.min().filter(|end| *end < recipe.not_after) {
-        let line = format!("but its intermediate CA ends on {}", end.date());
-        text.push_str(&format!("{:26} {line}\n", ""));
-    }
     for name in &recipe.names {
         let verb = if recipe.add.contains(name) {
             "adds"

@@ -12,6 +12,7 @@ use crate::diagnose::remedy::Remedy;
 use crate::node::facts::UNUSABLE;
 use crate::node::inventory::{AuthorityState, Inventory, Scope};
 use crate::node::live_state::{Check, CheckKind, Obstacle, ObstacleKind, Outcome};
+use crate::node::location::Observed;
 use crate::node::profile::Profile;
 use crate::plan::Plan;
 use crate::plan::step::Slot;
@@ -89,6 +90,7 @@ pub fn judge(
     reasons.extend(judge.remarks());
     reasons.extend(judge.manifests());
     reasons.extend(judge.inputs());
+    reasons.extend(judge.keys_of_cas());
     reasons.sort_by_key(|reason| reason.concern);
     // What the components report follows from their broken certificates.
     let cause = reasons
@@ -232,6 +234,24 @@ impl Judge<'_> {
             subject: "flags".to_owned(),
             text: fact.value.clone(),
             remedy: "correct the flag, or restore the file: rescue-kit backup list".into(),
+        })
+    }
+
+    /// The keys of CAs that cannot be read although a component needs them to start. Other keys of CAs may be kept in any form.
+    fn keys_of_cas(&self) -> impl Iterator<Item = Reason> {
+        self.inventory.authorities.iter().filter_map(|ca| {
+            let Observed::Unknown(why) = &ca.key else {
+                return None;
+            };
+            let mut inputs = self.inventory.facts.inputs();
+            let (component, flag, fact) =
+                inputs.find(|(.., fact)| Path::new(&fact.value) == ca.key_path)?;
+            Some(Reason {
+                concern: Concern::Other,
+                subject: ca.id.clone(),
+                text: format!("--{flag} of {component} names {}, which {why}", fact.value),
+                remedy: "correct the flag, or restore the file: rescue-kit backup list".into(),
+            })
         })
     }
 

@@ -1284,7 +1284,8 @@ fn an_earlier_request_for_another_id_of_the_same_file_is_not_installed() {
             rk csr sign "stick/$1" --without-digest --profile kubespray --ca-cert $own/ca.pem --ca-key $own/ca-key.pem --allow-subject etcd-member-cp2
         }
         ask 1 etcd-peer; ask 2 etcd-server,etcd-peer; rk csr install stick/2 --yes
-        refused 'answers an earlier request' csr install stick/1 --yes"#;
+        refused 'answers an earlier request' csr install stick/1 --yes
+        rk runs prune --keep 0 --yes; refused 'matches no request' csr install stick/1 --yes"#;
     let lab = crate::harness::lab().display().to_string();
     with_stick("ext4", &script.replace("$RESCUE_KIT_LAB", &lab));
 }
@@ -1300,11 +1301,13 @@ fn a_request_from_a_clock_that_ran_ahead_does_not_stay_the_newest() {
 }
 
 #[test]
-fn a_plan_says_that_an_intermediate_ca_ends_before_its_answer() {
+fn an_intermediate_ca_that_ends_before_its_answer_is_named_and_gives_way_to_a_later_one() {
     let script = r#"rk csr generate --all --only apiserver --out stick/cp1
         openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=below -days 40 -CA "$pki/ca.crt" -CAkey "$pki/ca.key" -keyout below.key -out below.crt
         { openssl x509 -req -in stick/cp1/apiserver.csr -CA below.crt -CAkey below.key -copy_extensions copyall -days 365; cat below.crt; } >stick/cp1/apiserver.crt
-        rk csr install stick/cp1 --check | grep 'but its intermediate CA ends on'"#;
+        rk csr install stick/cp1 --yes 2>said; grep 'intermediate CA of apiserver ends before it' said
+        openssl req -x509 -key below.key -subj /CN=below -days 400 -CA "$pki/ca.crt" -CAkey "$pki/ca.key" | tee later >>stick/cp1/apiserver.crt
+        rk csr install stick/cp1 --yes; sed '1,/END/d' "$pki/apiserver.crt" | cmp - later"#;
     with_stick("ext4", script);
 }
 
@@ -1350,5 +1353,25 @@ fn a_certificate_that_only_the_kubelets_flags_name_is_signed_on_the_terms_of_its
         ask /O=system:nodes/CN=system:node:cp1 kubernetes; refused 'names.*kubernetes' "$@"
         ask /O=system:nodes/CN=system:node:cp1 cp1; rk "$@"; rk csr install stick/cp1 --yes
         cmp stick/cp1/kubelet-own.crt root/etc/tls/own.crt"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_reused_key_is_not_written_over_the_key_of_tokens() {
+    let script = r#"cat "$pki/apiserver.key" >>"$pki/sa.pub"; sed -i '/BEGIN.*PRIVATE/s/^/ /' "$pki/sa.pub"
+        ln -sf sa.pub "$pki/apiserver.key"
+        refused 'of the key that signs tokens' run --key reuse --only apiserver --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_copy_with_a_useless_key_is_not_called_right() {
+    let script = r#"said() { status=0; rk "$@" >out 2>&1 || status=$?; tr -s ' \n' ' ' <out; echo "exit $status"; }
+        cp "$pki/ca.key" key; echo garbage >"$pki/ca.key"
+        said verify | grep 'cluster-signing-key-file of kube-controller-manager names'
+        cp key "$pki/ca.key"
+        { openssl pkey -in "$pki/sa.key" | sed 's/PRIVATE/RSA PRIVATE/'; echo '-----END PRIVATE KEY-----'; } >key; cp key "$pki/sa.key"
+        said run --skip scheduler.conf --yes | grep 'sa has a key that.*exit 3'
+        rk run --only scheduler.conf --yes"#;
     with_stick("ext4", script);
 }

@@ -209,27 +209,3 @@ fn files(lab: &ControlPlane, node: &str) -> String {
         "find /etc/kubernetes /var/lib/kubelet/pki -type f -o -type l | sort | xargs sha256sum";
     lab.shell(node, line)
 }
-
-#[test]
-fn with_one_ca_another_server_does_not_pass_for_a_member() {
-    let lab = ControlPlane::three();
-    let pki = "/etc/kubernetes/pki";
-    lab.shell(
-        "cp1",
-        &format!("cd {pki}; cp etcd/ca.crt front-proxy-ca.crt; cp etcd/ca.key front-proxy-ca.key"),
-    );
-    let said = || lab.json("cp1", &["inspect"]).1.to_string();
-    assert!(!said().contains("etcd member cp"), "{}", said());
-    lab.shell("cp3", "mv /etc/kubernetes/manifests/etcd.yaml /root");
-    lab.wait("the end of etcd", || !lab.listens("cp3", "2380"));
-    let other = format!(
-        "systemd-run openssl s_server -www -accept 2380 -cert {pki}/etcd/peer.crt -key {pki}/etcd/peer.key"
-    );
-    lab.shell("cp3", &other);
-    lab.wait("the other server", || lab.listens("cp3", "2380"));
-    assert!(
-        said().contains("etcd member cp3 is not the program"),
-        "{}",
-        said()
-    );
-}

@@ -295,9 +295,14 @@ fn any_expired_file_may_stop_a_unit_whose_flags_systemd_did_not_show() {
 #[test]
 fn nothing_is_restarted_while_a_certificate_is_left_out_that_the_proof_needs() {
     let seen = recorded("live-dead");
-    for (skip, restarts) in [("apiserver-etcd-client", false), ("scheduler.conf", true)] {
+    for (skip, restarts) in [
+        ("apiserver-etcd-client", false),
+        ("scheduler.conf", true),
+        ("admin.conf", true),
+        ("admin.conf,super-admin.conf", false),
+    ] {
         let policy = Policy {
-            skip: vec![skip.to_owned()],
+            skip: skip.split(',').map(str::to_owned).collect(),
             ..Policy::default()
         };
         let plan = plan::plan(&seen, &profile(&seen), &policy).unwrap();

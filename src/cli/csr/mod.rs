@@ -217,36 +217,11 @@ fn install(
     };
     let answers = install::answers(&target, (name, &files), only)?;
     context.waiting.get_or_init(|| answers.waiting.clone());
-    // Also with --quiet: somebody may have deleted an answer, so that a leaked key stays.
-    if !answers.waiting.is_empty() {
-        stderr(&labelled(
-            "not signed yet:",
-            "not signed yet:",
-            &answers.waiting.join(", "),
-        ));
-    }
-    if !answers.unlike_newest.is_empty() {
-        let why = format!(
-            "these may be earlier answers, with another key or more names than the newest request, or older than the installed certificate: {}",
-            answers.unlike_newest.join(", ")
-        );
-        stderr(&labelled("warning:", "warning:", &why));
-    }
-    if !answers.of_former_ca.is_empty() {
-        let (which, unless) = if answers.is_uncertain {
-            ("older", "unless that is the new one, ")
-        } else {
-            ("former", "")
-        };
-        let why = format!(
-            "the {which} CA of a rotation signed {}; {unless}before the phase drop, have the new one sign: rescue-kit csr generate --all --out DIR",
-            answers.of_former_ca.join(", ")
-        );
-        stderr(&labelled("warning:", "warning:", &why));
-    }
+    warn(&answers);
     if answers.given.is_empty() && also == AlsoRenew::Nothing {
         let inventory = target.observe(false, Depth::Running)?;
-        return Ok(nothing(context, &target, &inventory, !only.is_empty(), &[]));
+        let is_asked = |id: &str| only.is_empty() || only.iter().any(|known| known == id);
+        return Ok(nothing(context, &target, &inventory, is_asked, &[]));
     }
     let wanted = match also {
         AlsoRenew::Due => Policy {
@@ -264,6 +239,46 @@ fn install(
     };
     let policy = config::with_restarts(wanted, restarts);
     run::rescue(context, &target, &policy, keeping)
+}
+
+/// Also with --quiet: somebody may have deleted an answer, so that a leaked key stays, or put an earlier one in its place.
+fn warn(answers: &install::Answers) {
+    if !answers.waiting.is_empty() {
+        stderr(&labelled(
+            "not signed yet:",
+            "not signed yet:",
+            &answers.waiting.join(", "),
+        ));
+    }
+    if !answers.unlike_newest.is_empty() {
+        let why = format!(
+            "these may be earlier answers, with another key or more names or usages than the newest request, or older than the installed certificate: {}",
+            answers.unlike_newest.join(", ")
+        );
+        stderr(&labelled("warning:", "warning:", &why));
+    }
+    if !answers.of_former_ca.is_empty() {
+        let (which, unless) = if answers.is_uncertain {
+            ("older", "unless that is the new one, ")
+        } else {
+            ("former", "")
+        };
+        let why = format!(
+            "the {which} CA of a rotation signed {}; {unless}before the phase drop, have the new one sign: rescue-kit csr generate --all --out DIR",
+            answers.of_former_ca.join(", ")
+        );
+        stderr(&labelled("warning:", "warning:", &why));
+    }
+    for (id, given) in &answers.given {
+        let first = given.chain.iter().min_by_key(|cert| cert.not_after);
+        if let Some(ca) = first.filter(|cert| cert.is_ca) {
+            let why = format!(
+                "an intermediate CA of {id} ends before it, on {}",
+                ca.not_after.date()
+            );
+            stderr(&labelled("warning:", "warning:", &why));
+        }
+    }
 }
 
 fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
@@ -488,7 +503,7 @@ fn line(row: &Row) -> String {
     };
     let what = match row.state {
         State::Acceptable => format!("would be signed until {}", end(row)),
-        State::Answered => "was signed before".to_owned(),
+        State::Answered => "was signed before; --again signs it anew".to_owned(),
         State::Elsewhere => "is for another CA".to_owned(),
         State::Held => "not signed, because another request of its folder is refused".to_owned(),
         State::Refused => "is refused".to_owned(),

@@ -190,7 +190,7 @@ impl Visit<'_> {
                 self.context,
                 &self.target,
                 &inventory,
-                false,
+                |_| true,
                 &[],
             )));
         }

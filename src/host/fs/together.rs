@@ -183,7 +183,13 @@ impl RunDir {
                 return Err(StoreError::Exists { path });
             }
             // If no file was moved, nobody relies on them; and a copy from a stick can hide any.
-            if list.lines().all(|name| stage.exists(name).unwrap_or(true)) {
+            let is_moved = |name| {
+                matches!(
+                    (stage.exists(name), self.exists(name)),
+                    (Ok(false), Ok(true))
+                )
+            };
+            if !list.lines().any(is_moved) {
                 stage.remove_file(LIST)?;
             }
             self.put_in_place(&stage, &mut Vec::new())?;
@@ -265,12 +271,12 @@ mod tests {
         let place = tempfile::tempdir().unwrap();
         let stage = place.path().join(STAGE);
         fs::create_dir(&stage).unwrap();
-        for (name, text) in [("a", "planted"), ("b", "planted"), (LIST, "a\nb")] {
+        for (name, text) in [("a", "planted"), ("b", "planted"), (LIST, "a\nb\nc")] {
             fs::write(stage.join(name), text).unwrap();
         }
         write_together(
             place.path(),
-            &[("a", b"new"), ("b", b"new")],
+            &[("a", b"new"), ("b", b"new"), ("c", b"new")],
             Readers::Owner,
         )
         .unwrap();

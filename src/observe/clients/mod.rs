@@ -126,24 +126,10 @@ impl<'a> Access<'a> {
 
     /// A client of etcd's peer port, which lists the members even without a quorum.
     pub fn peer(&self, timeout: Duration) -> Result<Client, ClientError> {
-        let (at, served) = self.peer_port()?;
+        let etcd = self.with_role(Role::Etcd)?;
+        let mut ports = self.ports(&etcd.id);
+        let (at, served) = ports.nth(1).ok_or(ClientError::NoPeerPort)?;
         self.client(at, served, served, timeout)
-    }
-
-    /// A client of the peer port of another member.
-    pub fn peer_at(
-        &self,
-        at: SocketAddr,
-        name: &San,
-        timeout: Duration,
-    ) -> Result<Client, ClientError> {
-        let (_, served) = self.peer_port()?;
-        self.named_client(at, name.to_string(), served, served, timeout)
-    }
-
-    fn peer_port(&self) -> Result<(SocketAddr, &'a str), ClientError> {
-        let mut ports = self.ports(&self.with_role(Role::Etcd)?.id);
-        ports.nth(1).ok_or(ClientError::NoPeerPort)
     }
 
     /// The container runtime, at the socket in the kubelet's configuration, or else at the first default socket that exists.

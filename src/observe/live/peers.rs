@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use crate::host::fs::Disk;
 use crate::host::tls;
-use crate::node::inventory::{AuthorityState, CredentialState};
 use crate::node::live_state::{Member, Outcome};
-use crate::node::location::Observed;
 use crate::node::profile::Role;
 use crate::observe::clients::{Access, host_address, with_causes};
 use crate::pki::cert::Cert;
@@ -27,10 +25,7 @@ pub(crate) fn look(access: &Access, now: Utc) -> Vec<Member> {
         for (member, peer) in members.iter_mut().filter(|(member, _)| !member.here) {
             scope.spawn(move || {
                 member.state = match peer {
-                    Some(peer) => match state(peer, anchors, now) {
-                        Outcome::Pass => as_etcd(access, peer, now),
-                        other => other,
-                    },
+                    Some(peer) => state(peer, anchors, now),
                     None => Outcome::Unchecked("has no address that is known".to_owned()),
                 };
             });
@@ -163,14 +158,10 @@ fn resolved(disk: &Disk, url: &str) -> Option<Peer> {
     })
 }
 
-fn peer_credential<'a>(access: &Access<'a>) -> Option<&'a CredentialState> {
-    let etcd = access.profile.with_role(Role::Etcd)?;
-    let id = etcd.serves.last()?.credential.as_deref()?;
-    access.inventory.credential(id)
-}
-
 fn anchors(access: &Access) -> Vec<Cert> {
-    let credential = peer_credential(access);
+    let etcd = access.profile.with_role(Role::Etcd);
+    let served = etcd.and_then(|etcd| etcd.serves.last()?.credential.as_deref());
+    let credential = served.and_then(|id| access.inventory.credential(id));
     let authority = credential.and_then(|c| access.inventory.authority(&c.signer));
     authority
         .and_then(|authority| authority.chain.present().cloned())
@@ -209,33 +200,6 @@ fn state(Peer { at, name }: &Peer, anchors: &[Cert], now: Utc) -> Outcome {
         ));
     }
     Outcome::Pass
-}
-
-/// If etcd's CA also signs for other servers, a user of a machine whose etcd is down can forward its port to one of them. Only a
-/// member with a valid certificate can ask which program answers.
-fn as_etcd(access: &Access, Peer { at, name }: &Peer, now: Utc) -> Outcome {
-    let own = peer_credential(access).filter(|own| {
-        let is_valid = |cert: &Cert| (cert.not_before..=cert.not_after).contains(&now);
-        own.cert().is_some_and(is_valid) && own.signed == Observed::Present(true)
-    });
-    let authority = own.and_then(|own| access.inventory.authority(&own.signer));
-    let is_shared = |ca: &AuthorityState| !ca.signs_only_for_etcd(&access.inventory.authorities);
-    if !authority.is_some_and(is_shared) {
-        return Outcome::Pass;
-    }
-    let Ok(client) = access.peer_at(*at, name, TIMEOUT) else {
-        return Outcome::Pass;
-    };
-    match client.request("GET", "/version", None, None) {
-        Ok(answer) if is_of_etcd(&answer.body) => Outcome::Pass,
-        Ok(_) => Outcome::Fail(format!("is not the program that answers at {at}")),
-        Err(error) => Outcome::Fail(format!("does not answer: {}", with_causes(&error))),
-    }
-}
-
-fn is_of_etcd(version: &[u8]) -> bool {
-    serde_json::from_slice::<serde_json::Value>(version)
-        .is_ok_and(|version| version["etcdserver"].is_string())
 }
 
 #[cfg(test)]

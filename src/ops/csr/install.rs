@@ -34,7 +34,7 @@ pub struct Answers {
     pub given: BTreeMap<String, Given>,
     /// The ids without a certificate so far, in the manifest's order.
     pub waiting: Vec<String>,
-    /// The ids whose certificates have another key, or more names, than the newest request asks for, or begin before the installed ones.
+    /// The ids whose certificates have another key, or more names or usages, than the newest request asks for, or begin before the installed ones.
     pub unlike_newest: Vec<String>,
     /// The ids whose certificates the former CA of a rotation has signed.
     pub of_former_ca: Vec<String>,
@@ -188,6 +188,10 @@ fn is_unlike_newest(id: &str, given: &Given, pending: &[Pending], inventory: &In
         .is_some_and(|(entry, leaf)| {
             !entry.has_key_of(leaf)
                 || leaf.sans.iter().any(|name| !entry.asks.sans.contains(name))
+                || leaf
+                    .extended_usages
+                    .iter()
+                    .any(|usage| !entry.asks.extended_usages.contains(usage))
                 || in_place.is_some_and(|old| leaf.not_before < old.not_before)
         })
 }
@@ -301,7 +305,7 @@ fn given(
         || later.any(|later| history.installed_at(later).is_some())
     {
         return refuse(
-            "answers an earlier request, and a certificate for that or a later one was installed",
+            "answers an earlier request, and a certificate with the key of that or a later one was installed",
             "have the newest request signed, or create another: rescue-kit csr generate --out DIR",
         );
     }
@@ -339,7 +343,9 @@ fn given(
         );
     }
     let is_answered = history.installed_at(entry) >= Some(pending.manifest.at);
-    if reuses && is_answered && in_place.is_some_and(|old| chain[0].not_before < old.not_before) {
+    // `csr sign` dates a certificate back, and other programs do not.
+    let is_before = |old: &Cert| chain[0].not_before < old.not_before.backdated();
+    if reuses && is_answered && in_place.is_some_and(is_before) {
         return refuse(
             "begins before the installed certificate, which answers the same request",
             "remove it from the folder; for a new request: rescue-kit csr generate --out DIR",

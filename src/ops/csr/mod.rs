@@ -28,7 +28,7 @@ use crate::pki::issue::IssueError;
 use crate::pki::name::NameError;
 use crate::pki::utc::Utc;
 use crate::plan::csr_folder::{Entry, Manifest, ManifestError};
-use crate::plan::step::{Commit, KeyPlan};
+use crate::plan::step::KeyPlan;
 
 /// The largest copy of the node's own manifest that is read, in bytes.
 const KEPT_LIMIT: u64 = 64 << 20;
@@ -161,8 +161,8 @@ pub fn forget_installed(target: &Target) -> Result<(), CsrError> {
             all.remove_tree(&name)?;
         }
     }
-    let mut installed = BTreeSet::new();
-    for pending in pending(target)? {
+    let (all, mut installed) = (pending(target)?, Vec::new());
+    for pending in &all {
         let mut waits = false;
         for entry in &pending.manifest.requests {
             let key = entry.key_file();
@@ -176,10 +176,10 @@ pub fn forget_installed(target: &Target) -> Result<(), CsrError> {
                     entry.has_key_of(cert) && cert.not_before < pending.manifest.at.backdated()
                 });
             if is_installed(entry, &inventory) || history.installed_at(entry).is_some() {
-                installed.insert(entry.id.clone());
+                installed.push(entry);
             }
             let is_kept = history.undoable_keys.contains(&pending.path.join(&key));
-            if installed.contains(&entry.id) && !is_kept {
+            if installed.iter().any(|one| one.shares_file_with(entry)) && !is_kept {
                 pending.dir.remove_tree(&key)?;
             }
         }
@@ -220,17 +220,22 @@ impl History {
                 continue;
             };
             let recipes = || run.plan.phases.stage.iter().map(|stage| &stage.recipe);
-            let answers = || recipes().filter_map(|recipe| recipe.given.first());
             let is_done = journal::end(run.records()) == Some(RunEnd::Done);
-            // A run that was given up may have left its answers in place.
-            let is_placed = |commit: &Commit| journal::is_placed(run.records(), commit.id);
-            let commits = &run.plan.phases.commit;
-            let is_done = is_done || !commits.is_empty() && commits.iter().all(is_placed);
-            if is_done || answers().next().is_none() {
-                let issued = journal::issued(run.records());
-                history.certificates.extend(issued.cloned());
-            }
-            for leaf in answers().filter(|_| is_done) {
+            // A run that was given up may have left some of its answers in place.
+            let is_placed = |id: &str| {
+                let commits = run.plan.phases.commit.iter();
+                let mut own = commits.filter(|commit| commit.credential == id).peekable();
+                is_done
+                    || own.peek().is_some()
+                        && own.all(|commit| journal::is_placed(run.records(), commit.id))
+            };
+            let has_answers = recipes().any(|recipe| !recipe.given.is_empty());
+            let issued = journal::issued(run.records());
+            let issued = issued.filter(|one| !has_answers || is_placed(&one.credential));
+            history.certificates.extend(issued.cloned());
+            let stages = run.plan.phases.stage.iter();
+            let placed = stages.filter(|stage| is_placed(&stage.credential));
+            for leaf in placed.filter_map(|stage| stage.recipe.given.first()) {
                 let last = history.used_keys.entry(Digest::of(&leaf.spki));
                 let last = last.or_insert(run.plan.at);
                 *last = run.plan.at.max(*last);

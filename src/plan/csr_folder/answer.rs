@@ -1,5 +1,6 @@
 //! Checks whether an issued certificate is the one that was requested.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -189,7 +190,10 @@ fn intermediates(
     now: Utc,
     signed: &dyn Fn(&Cert, &Cert) -> bool,
 ) -> Result<Vec<Cert>, Objection> {
-    let way = chain::way(leaf, certs, trusted, signed)
+    // Somebody may have added an earlier certificate of the same intermediate CA.
+    let mut certs = certs.to_vec();
+    certs.sort_by_key(|cert| (now < cert.not_before, Reverse(cert.not_after)));
+    let way = chain::way(leaf, &certs, trusted, signed)
         .map_err(|end| no_chain(leaf, end, entry, trusted))?;
     let ends = way.between.iter().map(|ca| (ca, now.plus(least(leaf))));
     let mut ends = ends.chain([(&way.anchor, now)]);

@@ -147,7 +147,10 @@ pub(crate) fn names(request: &Value, node: &str) -> Result<Vec<San>, String> {
     if wish.subject.common_name() != Some(format!("system:node:{node}"))
         || wish.subject.organizations() != ["system:nodes"]
     {
-        return Err(format!("its subject is {}", wish.subject));
+        return Err(format!(
+            "its subject is {}",
+            word(&wish.subject.to_string())
+        ));
     }
     Ok(wish.sans)
 }
@@ -169,7 +172,12 @@ pub(crate) fn why_foreign(request: &Value, node: &str, facts: &Facts) -> Option<
         _ => false,
     };
     let foreign = names.iter().find(|san| !is_own(san));
-    foreign.map(|san| format!("{san} is no name or address of this node"))
+    foreign.map(|san| {
+        format!(
+            "{} is no name or address of this node",
+            word(&san.to_string())
+        )
+    })
 }
 
 pub(crate) fn name(request: &Value) -> &str {
