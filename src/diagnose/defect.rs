@@ -8,7 +8,6 @@ use crate::node::inventory::{
 use crate::node::location::Observed;
 use crate::node::profile::Profile;
 use crate::pki::cert::Cert;
-use crate::pki::chain;
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 
@@ -276,20 +275,17 @@ pub fn intermediates(inventory: &Inventory) -> Vec<Intermediate<'_>> {
 fn issuers<'a>(credential: &'a CredentialState, inventory: &'a Inventory) -> Vec<&'a Cert> {
     let authority = inventory.authority(&credential.signer);
     let anchors = authority.and_then(|authority| authority.chain.present());
-    let (Some([leaf, others @ ..]), Some(anchors)) =
-        (credential.chain.present().map(Vec::as_slice), anchors)
-    else {
+    let (Some(chain), Some(anchors)) = (credential.chain.present(), anchors) else {
         return Vec::new();
     };
-    // The signatures were checked before, and `anchor` is the result.
     let is_anchor = |ca: &&Cert| Some(ca.key_digest()) == credential.anchor;
-    let issued = |_: &Cert, by: &Cert| !anchors.contains(by) || is_anchor(&by);
-    let Ok(way) = chain::way(leaf, others, anchors, &issued) else {
+    let same_key = anchors.iter().filter(is_anchor);
+    let Some(anchor) = same_key.max_by_key(|ca| ca.not_after) else {
         return Vec::new();
     };
-    let same_key = anchors.iter().filter(is_anchor);
-    let anchor = same_key.max_by_key(|ca| ca.not_after);
-    way.between.into_iter().chain(anchor).collect()
+    let between = credential.intermediates.iter();
+    let between = between.filter_map(|own| chain.iter().find(|cert| cert.sha256() == *own));
+    between.chain([anchor]).collect()
 }
 
 /// The other node that a serving certificate was issued to: its common name is one of its alternative names, and this node's

@@ -204,6 +204,9 @@ pub struct CredentialState {
     /// The digest of the trust anchor's public key, if the CA issued the leaf.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anchor: Option<Digest>,
+    /// The digests of the certificates in `chain` whose signatures lead from the leaf to that anchor, in this order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub intermediates: Vec<Digest>,
     /// Names that the certificate must have: the values of the profile's `san.require`.
     pub wanted: Vec<WantedName>,
     /// Sources in the profile for required names that gave no value.
@@ -218,6 +221,9 @@ pub struct CredentialState {
     /// Why Kubernetes refuses the certificate although its names, dates and signature are right, as a predicate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flaw: Option<String>,
+    /// The key is written in a form that Kubernetes does not read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_key_odd: bool,
     /// Another account can change the file, and neither the CA's signature nor the key shows that the certificate is its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_be_planted: bool,

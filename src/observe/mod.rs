@@ -138,17 +138,7 @@ pub fn observe(
         &credentials,
         &mut authorities,
     )?;
-    let of_admin = credentials
-        .iter()
-        .filter(|one| profile.admin.contains(&one.id));
-    let of_admin: Vec<_> = of_admin.filter_map(|one| one.path().parent()).collect();
-    // A management cluster can give the right to change a single Secret.
-    let has_other = |file: &Path| match profile.secrets {
-        Some(_) => file
-            .parent()
-            .is_none_or(|secret| !of_admin.contains(&secret)),
-        None => writers.has_other(file),
-    };
+    let has_other = |file: &Path| has_other_writer(file, &credentials, writers, profile);
     facts::from_kubeconfigs(&credentials, has_other, &mut facts);
     facts::node_name(&credentials, |one| writers.is_roots(one), &mut facts);
     for credential in credentials.iter_mut().filter(|one| one.signer.is_empty()) {
@@ -160,6 +150,9 @@ pub fn observe(
             credential.signer.clone_from(&signer.id);
         }
         names(credential, profile, &facts);
+        credential.is_key_odd |= credential
+            .files()
+            .is_some_and(|(_, key)| reader.is_odd(key));
         credential.flaw = flaw(&reader, credential, profile);
     }
     share_names(&reader, writers.owner, &mut credentials)?;
@@ -168,8 +161,11 @@ pub fn observe(
     let search = || found::search(&reader, profile, &reader.paths());
     let found = look.search.then(search).transpose()?.unwrap_or_default();
     for credential in &mut credentials {
-        (credential.signed, credential.anchor) =
-            signed(credential, &credential.signer, &authorities);
+        (
+            credential.signed,
+            credential.anchor,
+            credential.intermediates,
+        ) = signed(credential, &credential.signer, &authorities);
         if let Some(ca) = authorities.iter().find(|ca| ca.id == credential.signer) {
             let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
             credential.may_be_planted =
@@ -222,6 +218,22 @@ pub fn observe(
     Ok(inventory)
 }
 
+/// Whether somebody else than the administrator can change a file. A management cluster can give the right to change a single Secret.
+fn has_other_writer(
+    file: &Path,
+    credentials: &[CredentialState],
+    writers: Writers,
+    profile: &Profile,
+) -> bool {
+    if profile.secrets.is_none() {
+        return writers.has_other(file);
+    }
+    let all = credentials.iter();
+    let of_admin = all.filter(|one| profile.admin.contains(&one.id));
+    let mut secrets = of_admin.filter_map(|one| one.path().parent());
+    secrets.all(|secret| file.parent() != Some(secret))
+}
+
 /// Adds one fact for each configuration file of another account, with a file that it names.
 fn add_changeable<'a>(all: impl Iterator<Item = &'a (PathBuf, PathBuf)>, facts: &mut Facts) {
     for (config, file) in all.cloned().collect::<BTreeMap<_, _>>() {
@@ -244,7 +256,7 @@ fn authorities(
             continue;
         }
         let key_path = path(source::first(&authority.at.key, profile, facts));
-        let key = reader.key(&key_path)?;
+        let key = key_of_ca(reader, &key_path, facts)?;
         let mut chain = reader
             .certs(&cert_path)?
             .map(|chain| signing_first(chain, &key));
@@ -276,6 +288,26 @@ fn authorities(
         }
     }
     Ok(all)
+}
+
+/// The key of a CA. If a component reads it, too, it must have a form that Kubernetes reads.
+fn key_of_ca(
+    reader: &Reader,
+    path: &Path,
+    facts: &Facts,
+) -> Result<Observed<KeyFacts>, StoreError> {
+    let text = reader.bytes(path)?;
+    let is_read = facts
+        .inputs()
+        .any(|(.., fact)| Path::new(&fact.value) == path);
+    let flaw = text.present().filter(|_| is_read).and_then(|text| {
+        flaw_of_label(&PrivateKey::from_pem(text).ok()?, text)
+            .or_else(|| reader.is_odd(path).then_some(FORM))
+    });
+    Ok(flaw.map_or_else(
+        || reader::flatten(text, parsed_key),
+        |why| Observed::Unknown(why.to_owned()),
+    ))
 }
 
 /// Finds further copies of the CA certificates in the files that flags, kubeconfigs and the profile name.
@@ -419,7 +451,7 @@ fn is_one(writers: Writers, known: &AuthorityState, other: &AuthorityState) -> b
             && writers.may_claim(known, &other.cert_path))
 }
 
-/// Merges the required names of credentials that share one certificate file.
+/// Merges the required names and the flaws of credentials that share one certificate file.
 fn share_names(
     reader: &Reader,
     owner: u32,
@@ -443,6 +475,7 @@ fn share_names(
         union(&mut known.wanted, &own.wanted);
         union(&mut known.advised, &own.advised);
         known.unresolved.append(&mut own.unresolved);
+        known.flaw = known.flaw.take().or_else(|| own.flaw.clone());
     }
     for index in 0..credentials.len() {
         let (known, rest) = credentials.split_at_mut(index);
@@ -544,12 +577,14 @@ fn blank(id: &str, rule: &Credential) -> CredentialState {
         key: Observed::Absent,
         signed: Observed::Absent,
         anchor: None,
+        intermediates: Vec::new(),
         wanted: Vec::new(),
         unresolved: Vec::new(),
         advised: Vec::new(),
         kubeconfig: None,
         shares: None,
         flaw: None,
+        is_key_odd: false,
         may_be_planted: false,
         is_changeable: false,
         chosen: None,
@@ -636,6 +671,10 @@ fn read_kubeconfig(
         (cert, key) => {
             state.chain = embedded(cert, reader::parsed_certs, "names no client certificate");
             state.key = embedded(key, parsed_key, "names no client key");
+            let is_odd =
+                |one: &Material| matches!(one, Material::Embedded(pem) if !pem::is_read_by_go(pem));
+            state.flaw = is_odd(cert).then(|| FORM.to_owned());
+            state.is_key_odd = is_odd(key);
         },
     }
     Ok(())
@@ -753,8 +792,14 @@ const FORM: &str = "has a form that Kubernetes does not read";
 fn flaw(reader: &Reader, credential: &CredentialState, profile: &Profile) -> Option<String> {
     let rule = profile.credential.get(&credential.id)?;
     let cert = credential.cert()?;
-    let is_odd = |(cert, key)| reader.is_odd(cert) || reader.is_odd(key);
-    if credential.files().is_some_and(is_odd) {
+    let is_odd = match &credential.placement {
+        Placement::Pair { cert, .. }
+        | Placement::Referenced { cert, .. }
+        | Placement::Pem { path: cert, .. } => reader.is_odd(cert),
+        // Noted when the kubeconfig was read.
+        Placement::Embedded { .. } | Placement::Delegated { .. } => credential.flaw.is_some(),
+    };
+    if is_odd || credential.is_key_odd {
         return Some(FORM.to_owned());
     }
     let wanted = template::usages(&rule.create.template).iter();
@@ -794,7 +839,7 @@ fn wanted(names: &mut Vec<WantedName>, value: &str, why: &str) {
 fn find_signer(credential: &mut CredentialState, authorities: &[AuthorityState], writers: Writers) {
     let own = authorities.iter().find(|authority| {
         let key = authority.key.present().map(|key| key.public);
-        let (_, anchor) = signed(credential, &authority.id, authorities);
+        let (_, anchor, _) = signed(credential, &authority.id, authorities);
         anchor.is_some()
             && (anchor == key || writers.decides(&authority.cert_path, credential.path()))
     });
@@ -809,24 +854,31 @@ fn find_signer(credential: &mut CredentialState, authorities: &[AuthorityState],
     };
 }
 
-/// Whether the CA issued the leaf, directly or through the intermediates in the leaf's file, and the digest of the CA's
-/// public key. Names are compared byte for byte, as Go does, and signatures are verified.
+/// Whether the CA issued the leaf, directly or through the intermediates in the leaf's file; the digest of the CA's public key, and
+/// those of the intermediates. Names are compared byte for byte, as Go does, and signatures are verified.
 fn signed(
     credential: &CredentialState,
     signer: &str,
     authorities: &[AuthorityState],
-) -> (Observed<bool>, Option<Digest>) {
+) -> (Observed<bool>, Option<Digest>, Vec<Digest>) {
     let authority = authorities.iter().find(|authority| authority.id == signer);
     let Some([leaf, others @ ..]) = credential.chain.present().map(Vec::as_slice) else {
-        return (Observed::Absent, None);
+        return (Observed::Absent, None, Vec::new());
     };
     let Some(anchors) = authority.and_then(|authority| authority.chain.present()) else {
-        return (Observed::Unknown("its CA cannot be read".to_owned()), None);
+        let why = "its CA cannot be read".to_owned();
+        return (Observed::Unknown(why), None, Vec::new());
     };
     let made_by = |cert: &Cert, ca: &Cert| crypto::verify(cert, ca).is_ok();
-    let way = chain::way(leaf, others, anchors, &made_by);
-    let anchor = way.map(|way| Digest::of(way.anchor.public_bits())).ok();
-    (Observed::Present(anchor.is_some()), anchor)
+    let Ok(way) = chain::way(leaf, others, anchors, &made_by) else {
+        return (Observed::Present(false), None, Vec::new());
+    };
+    let between = way.between.iter().map(|cert| cert.sha256()).collect();
+    (
+        Observed::Present(true),
+        Some(way.anchor.key_digest()),
+        between,
+    )
 }
 
 fn key_pairs(
@@ -867,16 +919,21 @@ fn key_pairs(
     Ok(all)
 }
 
-/// Why the API server exits with this key for tokens. It parses the key as its PEM label says (client-go, `keyutil.ParsePrivateKeyPEM`).
+/// Why the API server exits with this key for tokens.
 fn flaw_for_tokens(text: &[u8]) -> Option<&'static str> {
     let key = PrivateKey::from_pem(text).ok()?;
+    flaw_of_label(&key, text).or_else(|| {
+        (!key.algorithm()?.signs_tokens())
+            .then_some("is of a kind with which Kubernetes signs no tokens")
+    })
+}
+
+/// Kubernetes parses a key with which it signs as its PEM label says (client-go, `keyutil.ParsePrivateKeyPEM`).
+fn flaw_of_label(key: &PrivateKey, text: &[u8]) -> Option<&'static str> {
     let own = pem::blocks(key.to_pem().as_bytes()).ok()?.pop()?;
     let is_own = |block: &pem::Block| block.tag == own.tag && block.der == own.der;
-    if !pem::blocks(text).ok()?.iter().any(is_own) {
-        return Some("has a PEM label that does not fit its content");
-    }
-    (!key.algorithm()?.signs_tokens())
-        .then_some("is of a kind with which Kubernetes signs no tokens")
+    (!pem::blocks(text).ok()?.iter().any(is_own))
+        .then_some("has a PEM label that does not fit its content")
 }
 
 /// The file with the key pair's public key. The API server may accept further keys in other files.

@@ -321,7 +321,7 @@ pub fn parsed_key(text: &[u8]) -> Observed<KeyFacts> {
         Err(error) => Observed::Unknown(error.to_string()),
         Ok(key) => match key_facts(&key) {
             Ok(facts) => Observed::Present(facts),
-            Err(error) => Observed::Unknown(error.to_string()),
+            Err(error) => Observed::Unknown(format!("cannot be used: {error}")),
         },
     }
 }

@@ -32,29 +32,43 @@ pub fn way<'a>(
     anchors: &'a [Cert],
     signed: &dyn Fn(&Cert, &Cert) -> bool,
 ) -> Result<CertPath<'a>, &'a Cert> {
-    let mut between: Vec<&Cert> = Vec::new();
-    let mut link = leaf;
     let checks = Cell::new(0);
-    let signed = |cert, by| checks.replace(checks.get() + 1) < MAX_SIGNATURES && signed(cert, by);
-    loop {
-        let below = u32::try_from(between.len()).unwrap_or(u32::MAX);
-        let issued = |by: &&'a Cert| {
-            let allowed = by.path_len.is_none_or(|most| below <= most);
-            allowed && by.subject == link.issuer && signed(link, by)
-        };
-        if let Some(anchor) = anchors.iter().find(issued) {
-            return Ok(CertPath { between, anchor });
-        }
-        let new = |by: &&Cert| by.is_ca && *by != leaf && !between.contains(by);
-        let next = others.iter().filter(new).find(issued);
-        match next.filter(|_| between.len() < MAX_INTERMEDIATES) {
-            Some(next) => {
-                between.push(next);
-                link = next;
-            },
-            None => return Err(link),
+    let signed = |cert: &Cert, by: &Cert| {
+        checks.replace(checks.get() + 1) < MAX_SIGNATURES && signed(cert, by)
+    };
+    continued(leaf, &[], others, anchors, &signed)
+}
+
+/// Continues a path that has these intermediates so far. Tries each issuer in turn: a CA can have certificates of several roots.
+fn continued<'a>(
+    leaf: &'a Cert,
+    between: &[&'a Cert],
+    others: &'a [Cert],
+    anchors: &'a [Cert],
+    signed: &dyn Fn(&Cert, &Cert) -> bool,
+) -> Result<CertPath<'a>, &'a Cert> {
+    let link = between.last().copied().unwrap_or(leaf);
+    let below = u32::try_from(between.len()).unwrap_or(u32::MAX);
+    let issued = |by: &&'a Cert| {
+        let allowed = by.path_len.is_none_or(|most| below <= most);
+        allowed && by.subject == link.issuer && signed(link, by)
+    };
+    if let Some(anchor) = anchors.iter().find(issued) {
+        let between = between.to_vec();
+        return Ok(CertPath { between, anchor });
+    }
+    if between.len() == MAX_INTERMEDIATES {
+        return Err(link);
+    }
+    let new = |by: &&Cert| by.is_ca && *by != leaf && !between.contains(by);
+    let mut first_end = None;
+    for next in others.iter().filter(new).filter(issued) {
+        match continued(leaf, &[between, &[next]].concat(), others, anchors, signed) {
+            Ok(path) => return Ok(path),
+            Err(end) => first_end = first_end.or(Some(end)),
         }
     }
+    Err(first_end.unwrap_or(link))
 }
 
 #[cfg(test)]

@@ -84,9 +84,12 @@ pub fn is_read_by_go(text: &[u8]) -> bool {
         let label = line
             .strip_prefix(b"-----")
             .and_then(|rest| rest.strip_suffix(b"-----"));
-        label.is_some_and(|label| !label.contains(&b'-') && !has(label, b"X509"))
+        label.is_some_and(|label| {
+            let is_glued = label.ends_with(b"PRIVATE KEY") && !label.ends_with(b" PRIVATE KEY");
+            !label.contains(&b'-') && !has(label, b"X509") && !is_glued
+        })
     };
-    let lines = text.split(|byte| *byte == b'\n').map(trimmed_end);
+    let lines = text.split_inclusive(|byte| *byte == b'\n').map(trimmed_end);
     // Go removes blanks, and skips a block with any other character that is not base64.
     let is_coded = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/= \t\r".contains(byte);
     let mut is_inside = false;
@@ -114,9 +117,12 @@ pub fn is_plain(text: &[u8]) -> bool {
         && is_read_by_go(text.as_bytes())
 }
 
-/// A line without the white space that Go ignores at its end.
+/// A line without the white space that Go ignores at its end. A CR counts only before an LF.
 fn trimmed_end(line: &[u8]) -> &[u8] {
-    let line = line.strip_suffix(b"\r").unwrap_or(line);
+    let ended = line
+        .strip_suffix(b"\r\n")
+        .or_else(|| line.strip_suffix(b"\n"));
+    let line = ended.unwrap_or(line);
     let end = line.iter().rposition(|byte| !b" \t".contains(byte));
     &line[..end.map_or(0, |last| last + 1)]
 }
@@ -223,6 +229,8 @@ mod tests {
             assert!(!changed("-----\n", &format!("-----{to}")), "{to:?}");
         }
         assert!(!changed("+", "\x0c"));
+        assert!(!is_read_by_go(format!("{}\r", text.trim_end()).as_bytes()));
+        assert!(!is_read_by_go(encode("XPRIVATE KEY", b"key").as_bytes()));
     }
 
     fn only(text: &[u8]) -> Block {

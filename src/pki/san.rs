@@ -97,7 +97,10 @@ impl San {
     /// Parses a `GeneralName` element.
     pub(crate) fn read(raw: &[u8]) -> Self {
         let ascii = |text: &str| text.is_ascii().then(|| text.to_owned());
+        // Go ignores a name with a constructed tag, and OpenSSL reads another name inside it.
+        let is_constructed = raw.first().is_some_and(|tag| tag & 0x20 != 0);
         let known = match GeneralName::from_der(raw) {
+            _ if is_constructed => None,
             Ok((_, GeneralName::RFC822Name(text))) => ascii(text).map(Self::Email),
             Ok((_, GeneralName::DNSName(text))) => ascii(text).map(Self::Dns),
             Ok((_, GeneralName::URI(text))) => ascii(text).map(Self::Uri),
@@ -240,6 +243,12 @@ fn address(octets: &[u8]) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_with_a_constructed_tag_is_no_host_name() {
+        assert_eq!(San::read(b"\x82\x02w1"), San::Dns("w1".to_owned()));
+        assert_eq!(San::read(b"\xa2\x02w1").to_string(), "#a2027731");
+    }
 
     /// The verdicts are those of Go.
     #[test]

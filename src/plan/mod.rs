@@ -319,7 +319,7 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
         }
     }
     let inventory = &after;
-    for credential in in_restart_order(inventory, profile) {
+    for credential in in_restart_order(inventory, profile, policy) {
         if policy.selects(&credential.id) {
             draft.add(credential, inventory, profile, policy);
         }
@@ -342,6 +342,7 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
     let restarts = restarts::plan(&draft.changed, &draft.keys, inventory, profile, policy);
     draft.refuse_obstacles(&restarts, inventory, profile, policy);
     draft.refuse_unapproved(&restarts, policy);
+    draft.refuse_phase_without_restarts(&restarts, inventory, profile, policy);
     if !draft.refusals.is_empty() {
         return Err(Refusals(draft.refusals));
     }
@@ -633,8 +634,16 @@ fn is_for_service(meta: &Meta, inventory: &Inventory) -> bool {
         && (meta.gid == 0 || signing_users(inventory).any(|user| ![0, meta.uid].contains(&user)))
 }
 
-fn in_restart_order<'a>(inventory: &'a Inventory, profile: &Profile) -> Vec<&'a CredentialState> {
-    let mut ordered: Vec<&CredentialState> = inventory.credentials.iter().collect();
+fn in_restart_order<'a>(
+    inventory: &'a Inventory,
+    profile: &Profile,
+    policy: &Policy,
+) -> Vec<&'a CredentialState> {
+    // If several share a file, the one with an answer stands for all.
+    let has_answer = |one: &CredentialState| policy.given.contains_key(&one.id);
+    let all = inventory.credentials.iter();
+    let all = all.filter(|one| has_answer(one) || !inventory.sharing(one).any(has_answer));
+    let mut ordered: Vec<&CredentialState> = all.collect();
     // Credentials that no component uses come last, in the profile's order.
     ordered.sort_by_key(|credential| profile.rank(&credential.id));
     ordered
@@ -966,6 +975,26 @@ impl Draft {
                 refusal.remedy = refusal.remedy.or(way);
             }
             self.refusals.push(refusal);
+        }
+    }
+
+    /// Refuses `sign` and `drop` if they could not restart what runs: it would not trust the new key, or still trust the former one.
+    fn refuse_phase_without_restarts(
+        &mut self,
+        restarts: &Restarts,
+        inventory: &Inventory,
+        profile: &Profile,
+        policy: &Policy,
+    ) {
+        let phase = policy.rotation.as_ref().map(|rotation| rotation.phase);
+        if let Some(waits) = &restarts.waits
+            && phase.is_some_and(|phase| phase != rotation::Phase::Trust)
+            && restarts::any_runs(inventory, profile)
+        {
+            let text = "this phase needs restarts, which cannot be checked while a certificate of the control plane or of its administrator is broken or missing";
+            let remedy = Remedy::from("renew it first: rescue-kit run")
+                .or("change only the files: repeat the command with --restart never");
+            self.refuse(Code::Rotation, &waits.consumer, text.to_owned(), remedy);
         }
     }
 

@@ -190,9 +190,8 @@ impl Issued<'_> {
         self.stage.recipe.key == KeyPlan::Reuse
     }
 
-    /// The flaw of a credential can be the form of its key's file.
     pub(super) fn writes_key(&self) -> bool {
-        !self.reuses() || self.credential.flaw.is_some()
+        !self.reuses() || self.credential.is_key_odd
     }
 
     /// The profile's permission bits for the credential's first or second file.

@@ -304,19 +304,27 @@ fn blocked_proof(
     let logs_in = |id: &String| {
         let is_there = inventory
             .credential(id)
-            .is_some_and(|one| one.kubeconfig.is_some());
+            .is_some_and(|one| one.kubeconfig.is_some() || one.cert().is_some());
         changed.contains(id) || is_there && !is_broken(&id)
     };
     let of_admin = profile.admin.iter().find(is_broken);
     let of_admin = of_admin.filter(|_| !profile.admin.iter().any(logs_in));
-    let broken = needed.find(is_broken).or(of_admin)?;
+    let needed = needed.find(is_broken).map(|id| (id, "work"));
+    let (broken, verb) = needed.or_else(|| Some((of_admin?, "be checked")))?;
     Some(Remaining {
         consumer: server.id.clone(),
         command: Some("rescue-kit run".to_owned()),
         why: format!(
-            "cannot work while {broken} is left out, so this run restarts nothing; renew that or install its answer, then"
+            "cannot {verb} while {broken} is left out, so this run restarts nothing; renew that or install its answer, then"
         ),
     })
+}
+
+/// Whether any component runs, and so still uses what it read at its start.
+pub(super) fn any_runs(inventory: &Inventory, profile: &Profile) -> bool {
+    let mut consumers = profile.consumer.iter();
+    let live = inventory.live.as_ref();
+    live.is_some_and(|live| consumers.any(|consumer| !is_down(&consumer.id, live)))
 }
 
 /// A broken credential that this plan does not renew, and without which a component exits at its start.

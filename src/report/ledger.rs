@@ -102,6 +102,8 @@ pub fn entries(plan: &Plan, log: &[Record]) -> Vec<Entry> {
             continue;
         };
         let action = match (way, issued.replaces) {
+            // Only its intermediate CA was replaced, and the certificate stays in use.
+            (Direction::Back, Some(old)) if old == issued.sha256 => continue,
             (Direction::Back, _) => Action::Revoke,
             (Direction::Forward, None) => Action::Create,
             (Direction::Forward, Some(_)) => Action::Update,

@@ -1307,7 +1307,8 @@ fn an_intermediate_ca_that_ends_before_its_answer_is_named_and_gives_way_to_a_la
         { openssl x509 -req -in stick/cp1/apiserver.csr -CA below.crt -CAkey below.key -copy_extensions copyall -days 365; cat below.crt; } >stick/cp1/apiserver.crt
         rk csr install stick/cp1 --yes 2>said; grep 'intermediate CA of apiserver ends before it' said
         openssl req -x509 -key below.key -subj /CN=below -days 400 -CA "$pki/ca.crt" -CAkey "$pki/ca.key" | tee later >>stick/cp1/apiserver.crt
-        rk csr install stick/cp1 --yes; sed '1,/END/d' "$pki/apiserver.crt" | cmp - later"#;
+        rk csr install stick/cp1 --yes; sed '1,/END/d' "$pki/apiserver.crt" | cmp - later
+        rk rollback --yes; rk audit export --format csv >ledger; grep UPDATE ledger; ! grep REVOKE ledger"#;
     with_stick("ext4", script);
 }
 
@@ -1374,4 +1375,86 @@ fn a_copy_with_a_useless_key_is_not_called_right() {
         said run --skip scheduler.conf --yes | grep 'sa has a key that.*exit 3'
         rk run --only scheduler.conf --yes"#;
     with_stick("ext4", script);
+}
+
+#[test]
+fn an_answer_is_installed_although_its_intermediate_ca_has_later_certificates_of_other_roots() {
+    let script = r#"rk csr generate --all --only apiserver --out stick/cp1
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=other -days 5000 -keyout other.key -out other.crt
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=below -days 1000 -CA "$pki/ca.crt" -CAkey "$pki/ca.key" -keyout below.key -out below.crt
+        {
+            openssl x509 -req -in stick/cp1/apiserver.csr -CA below.crt -CAkey below.key -copy_extensions copyall -days 365
+            openssl req -x509 -key below.key -subj /CN=below -days 2000 -CA other.crt -CAkey other.key
+            cat below.crt
+        } >stick/cp1/apiserver.crt
+        rk csr install stick/cp1 --yes; sed '1,/END/d' "$pki/apiserver.crt" | cmp - below.crt"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_ca_with_the_name_of_an_expired_intermediate_does_not_hide_it() {
+    let script = r#"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=below -days 1 -CA "$pki/ca.crt" -CAkey "$pki/ca.key" -keyout below.key -out below.crt
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=kubernetes -days 900 -keyout own.key -out own.crt
+        openssl req -x509 -key below.key -subj /CN=below -days 900 -CA own.crt -CAkey own.key -out decoy.crt
+        openssl x509 -x509toreq -in "$pki/apiserver.crt" -key "$pki/apiserver.key" -copy_extensions copyall -out request
+        openssl x509 -req -in request -CA below.crt -CAkey below.key -copy_extensions copyall -days 300 -out leaf.crt
+        cat leaf.crt decoy.crt below.crt >"$pki/apiserver.crt"; rk verify
+        rk verify --now "$(date -u -d '3 days' +%FT%TZ)" | tr -s ' \n' ' ' | grep 'cannot work.*apiserver'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn answers_and_requests_for_two_ids_of_one_file_do_not_displace_each_other() {
+    let script = r#"rm -r root; cp -a "$RESCUE_KIT_LAB/trees/kubespray/expired" root; own=root/etc/ssl/etcd/ssl
+        ask() {
+            folder=stick/$1; shift; rk csr generate --all --out "$folder" "$@"
+            rk csr sign "$folder" --without-digest --profile kubespray --ca-cert $own/ca.pem --ca-key $own/ca-key.pem --allow-subject etcd-member-cp2
+        }
+        ask 1 --only etcd-peer --san etcd-peer=needed.example; ask 2 --only etcd-server --key reuse
+        rk runs prune --keep 5 --yes
+        cp stick/2/etcd-server.crt stick/1; refused 'are for the same file' csr install stick/1 --yes
+        rm stick/1/etcd-server.crt; rk csr install stick/1 --with-due --yes
+        cmp stick/1/etcd-peer.crt $own/member-cp2.pem"#;
+    let lab = crate::harness::lab().display().to_string();
+    with_stick("ext4", &script.replace("$RESCUE_KIT_LAB", &lab));
+}
+
+#[test]
+fn pruning_keeps_the_reason_to_refuse_an_earlier_answer() {
+    let script = r#"install() {
+            folder=stick/$1; shift; rk csr generate --all --only apiserver --out "$folder" "$@"
+            rk csr sign "$folder" --without-digest --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+            rk csr install "$folder" --yes
+        }
+        install 1 --san withdrawn.example; rk rollback --yes
+        export RESCUE_KIT_NOW="$(date -u -d '1 hour' +%FT%TZ)"; install 2 --key reuse
+        rk runs prune --keep 5 --yes; refused 'answers an earlier request' csr install stick/1 --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn forms_that_go_does_not_read_are_found_in_kubeconfigs_and_keys_of_cas() {
+    let script = r#"conf=root/etc/kubernetes/scheduler.conf; said() { rk verify | tr -s ' \n' ' '; }
+        for field in client-certificate-data client-key-data; do
+            odd=$(sed -n "s/.*$field: //p" $conf | base64 -d | sed 's/^/ /' | base64 -w0)
+            sed -i "s|$field: .*|$field: $odd|" $conf
+            said | grep 'scheduler.conf.*has a form that Kubernetes does not read'
+            rk run --key reuse --yes; rk verify
+        done
+        openssl pkey -in "$pki/ca.key" | sed 's/PRIVATE/RSA PRIVATE/' >key; cp key "$pki/ca.key"
+        said | grep 'ca.key, which has a PEM label that does not fit'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_flaw_of_a_certificate_whose_key_signs_tokens_is_mended_by_one_run() {
+    let script = r#"rm -r root; "$OTHER_NODES" kubeasz "$PWD/root"; ssl=root/etc/kubernetes/ssl
+        sed -i 's|\(service-account-[a-z-]*key-file=[^ ]*\)/ca[-key]*.pem|\1/kubernetes-key.pem|' root/etc/systemd/system/kube-*.service
+        cp $ssl/kubernetes-key.pem key; echo extendedKeyUsage=clientAuth >usage
+        openssl x509 -x509toreq -in $ssl/kubernetes.pem -key key -copy_extensions copyall -out request
+        openssl x509 -req -in request -CA $ssl/ca.pem -CAkey $ssl/ca-key.pem -copy_extensions copyall -days 300 -extfile usage -out $ssl/kubernetes.pem
+        rk run --yes; cmp key $ssl/kubernetes-key.pem
+        openssl verify -CAfile $ssl/ca.pem -purpose sslserver $ssl/kubernetes.pem"#;
+    let other_nodes = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/other-nodes");
+    with_stick("ext4", &script.replace("$OTHER_NODES", other_nodes));
 }

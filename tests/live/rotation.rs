@@ -372,6 +372,22 @@ fn tokens_of_both_keys_are_believed_until_the_former_is_dropped() {
 }
 
 #[test]
+fn a_phase_that_could_restart_nothing_is_refused_until_a_run_has_made_an_administrator() {
+    let lab = ControlPlane::one();
+    begin(&lab, &["ca"]);
+    lab.shell("cp1", "rm /etc/kubernetes/*admin.conf");
+    turn(&lab, "cp1", "trust").ok().says("cannot be checked");
+    turn(&lab, "cp1", "sign")
+        .exits(5)
+        .says("renew it first: rescue-kit run");
+    lab.kit("cp1", &["run", "--yes"]).ok();
+    for phase in ["trust", "sign", "drop"] {
+        turn(&lab, "cp1", phase).ok();
+    }
+    lab.assert_recovered("cp1");
+}
+
+#[test]
 fn a_second_ca_is_taken_out_of_the_kubeconfig_of_a_running_scheduler() {
     let lab = ControlPlane::one();
     let conf = "/etc/kubernetes/scheduler.conf";

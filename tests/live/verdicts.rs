@@ -68,7 +68,7 @@ fn a_full_priority_level_of_the_administrators_is_no_dead_api_server() {
         lab.exec("cp1", &["sh", "-c", &ask]).code != 0
     });
     let ran = lab.kit("cp1", &["verify"]).ok();
-    assert!(last_words(&ran).starts_with("this node works"), "{ran:?}");
+    assert!(ran.stdout.ends_with("\nthis node works\n"), "{ran:?}");
 }
 
 #[test]

@@ -100,6 +100,7 @@ pub fn answers(
             Err(error) => return Err(error),
         }
     }
+    refusals.extend(two_for_one_file(&certs, &inventory));
     let missing = only.iter().filter(|id| !ids.contains(&id.as_str()));
     refusals.extend(missing.map(|id| {
         let hint = "leave it out until the CA has signed it";
@@ -144,6 +145,20 @@ pub fn answers(
     } else {
         Err(CsrError::Refused(refusals))
     }
+}
+
+/// Refuses different answers for ids that share a file. They answer different requests, and somebody may have kept the earlier one.
+fn two_for_one_file(answers: &BTreeMap<String, Given>, inventory: &Inventory) -> Option<Finding> {
+    answers.iter().find_map(|(id, given)| {
+        let mut sharing = inventory.sharing(inventory.credential(id)?);
+        let other = sharing.find(|other| {
+            let answer = answers.get(&other.id);
+            answer.is_some_and(|answer| answer.chain != given.chain)
+        })?;
+        let why = format!("{id}.crt and {}.crt are for the same file", other.id);
+        let hint = "keep only the answer to the newest request in the folder";
+        Some(refusal(id, &why, hint))
+    })
 }
 
 /// The requests that no run has installed since: the newest ones, those that were made together with one of the answers, and the last

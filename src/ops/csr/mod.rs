@@ -161,21 +161,24 @@ pub fn forget_installed(target: &Target) -> Result<(), CsrError> {
             all.remove_tree(&name)?;
         }
     }
-    let (all, mut installed) = (pending(target)?, Vec::new());
+    let (all, mut installed, mut waiting) = (pending(target)?, Vec::new(), Vec::new());
     for pending in &all {
         let mut waits = false;
         for entry in &pending.manifest.requests {
             let key = entry.key_file();
+            let is_answered = history.installed_at(entry) >= Some(pending.manifest.at);
             // A request that reuses the installed key has no file here, and fits the certificate that it is to replace.
+            let has_key = pending.dir.exists(&key)?;
             let in_place = inventory
                 .credential(&entry.id)
                 .and_then(CredentialState::cert);
-            waits |= !pending.dir.exists(&key)?
-                && history.installed_at(entry) < Some(pending.manifest.at)
+            waits |= !has_key
+                && !is_answered
                 && in_place.is_some_and(|cert| {
                     entry.has_key_of(cert) && cert.not_before < pending.manifest.at.backdated()
                 });
-            if is_installed(entry, &inventory) || history.installed_at(entry).is_some() {
+            let is_used = is_installed(entry, &inventory) || history.installed_at(entry).is_some();
+            if is_answered || has_key && is_used {
                 installed.push(entry);
             }
             let is_kept = history.undoable_keys.contains(&pending.path.join(&key));
@@ -184,9 +187,17 @@ pub fn forget_installed(target: &Target) -> Result<(), CsrError> {
             }
         }
         let keys = pending.dir.list("")?;
-        if !waits && !keys.iter().any(|name| name.strip_suffix(".key").is_some()) {
+        waiting.push(waits || keys.iter().any(|name| name.strip_suffix(".key").is_some()));
+    }
+    // A later request stays as long as an earlier one for the same file: it is the reason to refuse that one's answer.
+    let mut kept: Vec<&Entry> = Vec::new();
+    for (Pending { manifest, .. }, waits) in all.iter().zip(waiting).rev() {
+        let follows = |entry: &Entry| kept.iter().any(|one| one.shares_file_with(entry));
+        if waits || manifest.requests.iter().any(follows) {
+            kept.extend(&manifest.requests);
+        } else {
             let all = target.state.run_dir(&requests_dir(target), false)?;
-            all.remove_tree(&pending.manifest.request)?;
+            all.remove_tree(&manifest.request)?;
         }
     }
     Ok(())

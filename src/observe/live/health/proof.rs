@@ -198,9 +198,12 @@ fn aggregated(kube: &Kube, now: Utc, health: &mut Vec<Check>) {
                     text(&service["spec"]["group"]),
                     text(&service["spec"]["version"]),
                 );
-                // Not parsed: a pod on any worker may answer.
+                // Neither parsed nor quoted: a pod on any worker may answer.
                 let asked = kube.text(&format!("/apis/{group}/{version}"));
-                asked.err().map(|error| with_causes(&error))
+                asked.err().map(|error| match error.code() {
+                    Some(code) => format!("answers with the status {code}"),
+                    None => with_causes(&error),
+                })
             },
             Some(condition) => Some(format!("{:.500}", text(&condition["message"]))),
             None => Some("has no status yet".to_owned()),
