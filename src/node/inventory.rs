@@ -153,6 +153,9 @@ pub struct AuthorityState {
     /// The CA certificate, then the others of its file.
     pub chain: Observed<Vec<Cert>>,
     pub key: Observed<KeyFacts>,
+    /// Why Kubernetes does not read the key, although rescue-kit can sign with it, as a predicate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_flaw: Option<String>,
     /// The CA is run elsewhere, so its key is not expected on this node.
     pub external: bool,
     /// Another account can change the certificate or the place of the key, and no key here shows that the certificate is the CA's own.

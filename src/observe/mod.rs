@@ -256,7 +256,9 @@ fn authorities(
             continue;
         }
         let key_path = path(source::first(&authority.at.key, profile, facts));
-        let key = key_of_ca(reader, &key_path, facts)?;
+        let text = reader.bytes(&key_path)?;
+        let key_flaw = text.present().and_then(|text| flaw_of_key(text));
+        let key = reader::flatten(text, parsed_key);
         let mut chain = reader
             .certs(&cert_path)?
             .map(|chain| signing_first(chain, &key));
@@ -269,6 +271,7 @@ fn authorities(
             key_path,
             chain,
             external: authority.external && key == Observed::Absent,
+            key_flaw: key_flaw.map(str::to_owned),
             may_be_planted: false,
             old_key: None,
             given: Vec::new(),
@@ -290,24 +293,10 @@ fn authorities(
     Ok(all)
 }
 
-/// The key of a CA. If a component reads it, too, it must have a form that Kubernetes reads.
-fn key_of_ca(
-    reader: &Reader,
-    path: &Path,
-    facts: &Facts,
-) -> Result<Observed<KeyFacts>, StoreError> {
-    let text = reader.bytes(path)?;
-    let is_read = facts
-        .inputs()
-        .any(|(.., fact)| Path::new(&fact.value) == path);
-    let flaw = text.present().filter(|_| is_read).and_then(|text| {
-        flaw_of_label(&PrivateKey::from_pem(text).ok()?, text)
-            .or_else(|| reader.is_odd(path).then_some(FORM))
-    });
-    Ok(flaw.map_or_else(
-        || reader::flatten(text, parsed_key),
-        |why| Observed::Unknown(why.to_owned()),
-    ))
+/// Why a component could not sign with the key of a CA that rescue-kit can read.
+fn flaw_of_key(text: &[u8]) -> Option<&'static str> {
+    let key = PrivateKey::from_pem(text).ok()?;
+    flaw_of_label(&key, text).or_else(|| (!pem::is_read_by_go(text)).then_some(FORM))
 }
 
 /// Finds further copies of the CA certificates in the files that flags, kubeconfigs and the profile name.
@@ -451,7 +440,7 @@ fn is_one(writers: Writers, known: &AuthorityState, other: &AuthorityState) -> b
             && writers.may_claim(known, &other.cert_path))
 }
 
-/// Merges the required names and the flaws of credentials that share one certificate file.
+/// Merges the required names of credentials that share one certificate file.
 fn share_names(
     reader: &Reader,
     owner: u32,
@@ -475,7 +464,6 @@ fn share_names(
         union(&mut known.wanted, &own.wanted);
         union(&mut known.advised, &own.advised);
         known.unresolved.append(&mut own.unresolved);
-        known.flaw = known.flaw.take().or_else(|| own.flaw.clone());
     }
     for index in 0..credentials.len() {
         let (known, rest) = credentials.split_at_mut(index);

@@ -77,8 +77,13 @@ pub fn is_read_by_go(text: &[u8]) -> bool {
         return true;
     }
     let has = |line: &[u8], part: &[u8]| line.windows(part.len()).any(|window| window == part);
+    // No program finds a mark in a comment, unless a CR or the size of openssl's buffer ends that line.
+    let is_comment =
+        |line: &[u8]| line.starts_with(b"#") && line.len() < 200 && !line.contains(&b'\r');
     let begins = |line: &&[u8]| {
-        line.contains(&b'-') && (has(line, b"-----BEGIN ") || has(line, b"-----END "))
+        line.contains(&b'-')
+            && !is_comment(line)
+            && (has(line, b"-----BEGIN ") || has(line, b"-----END "))
     };
     let is_plain = |line: &[u8]| {
         let label = line
@@ -230,6 +235,9 @@ mod tests {
         }
         assert!(!changed("+", "\x0c"));
         assert!(!is_read_by_go(format!("{}\r", text.trim_end()).as_bytes()));
+        let commented = format!("{text}# {}", text.replace('\n', "\n# "));
+        assert!(is_read_by_go(commented.as_bytes()));
+        assert!(!is_read_by_go(format!("#\r{text}").as_bytes()));
         assert!(!is_read_by_go(encode("XPRIVATE KEY", b"key").as_bytes()));
     }
 

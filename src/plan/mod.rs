@@ -342,7 +342,7 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
     let restarts = restarts::plan(&draft.changed, &draft.keys, inventory, profile, policy);
     draft.refuse_obstacles(&restarts, inventory, profile, policy);
     draft.refuse_unapproved(&restarts, policy);
-    draft.refuse_phase_without_restarts(&restarts, inventory, profile, policy);
+    draft.refuse_phase_without_restarts(&restarts, policy);
     if !draft.refusals.is_empty() {
         return Err(Refusals(draft.refusals));
     }
@@ -979,22 +979,17 @@ impl Draft {
     }
 
     /// Refuses `sign` and `drop` if they could not restart what runs: it would not trust the new key, or still trust the former one.
-    fn refuse_phase_without_restarts(
-        &mut self,
-        restarts: &Restarts,
-        inventory: &Inventory,
-        profile: &Profile,
-        policy: &Policy,
-    ) {
+    fn refuse_phase_without_restarts(&mut self, restarts: &Restarts, policy: &Policy) {
         let phase = policy.rotation.as_ref().map(|rotation| rotation.phase);
-        if let Some(waits) = &restarts.waits
+        if let Some(id) = &restarts.left_out
             && phase.is_some_and(|phase| phase != rotation::Phase::Trust)
-            && restarts::any_runs(inventory, profile)
         {
-            let text = "this phase needs restarts, which cannot be checked while a certificate of the control plane or of its administrator is broken or missing";
+            let text = format!(
+                "{id} is broken or missing, so the restarts of this phase could not be checked"
+            );
             let remedy = Remedy::from("renew it first: rescue-kit run")
                 .or("change only the files: repeat the command with --restart never");
-            self.refuse(Code::Rotation, &waits.consumer, text.to_owned(), remedy);
+            self.refuse(Code::Rotation, id, text, remedy);
         }
     }
 

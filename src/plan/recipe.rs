@@ -258,8 +258,9 @@ fn origin(
     let is_chosen = is_chosen_for_company(credential, policy);
     let keeps_subject =
         !is_chosen && (vouched == Vouched::All || policy.rotation.is_some() && is_proved);
+    let is_sound = inventory.sharing(credential).all(|one| one.flaw.is_none());
     match (own, over.filter(|t| rewrites(t))) {
-        (Some(old), None) if credential.flaw.is_none() && keeps_subject => {
+        (Some(old), None) if is_sound && keeps_subject => {
             Ok((Origin::Old(Box::new(old.clone())), Vec::new()))
         },
         (Some(old), over) => {

@@ -35,6 +35,8 @@ pub(super) struct Restarts {
     pub(super) converge: Vec<Converge>,
     /// What the operator must fix before anything can start.
     pub(super) waits: Option<Remaining>,
+    /// The broken credential because of which components that may run are not restarted.
+    pub(super) left_out: Option<String>,
 }
 
 impl Restarts {
@@ -95,12 +97,14 @@ pub(super) fn plan(
     if policy.restart == Restart::Never {
         return Restarts::default();
     }
-    let waits = blocked_start(changed, inventory, live, profile);
-    if let Some(waits) = waits.or_else(|| blocked_proof(changed, inventory, live, profile)) {
+    if let Some(waits) = blocked_start(changed, inventory, live, profile) {
         return Restarts {
             waits: Some(waits),
             ..Restarts::default()
         };
+    }
+    if let Some(blocked) = blocked_proof(changed, inventory, live, profile) {
+        return blocked;
     }
     let needs: Vec<(&Consumer, Need)> = profile
         .consumer
@@ -183,7 +187,7 @@ pub(super) fn plan(
     Restarts {
         hold: steps.into_iter().collect(),
         converge: draft.steps,
-        waits: None,
+        ..Restarts::default()
     }
 }
 
@@ -279,14 +283,14 @@ fn blocked_start(
     })
 }
 
-/// Why no restart could be proved: the API server does not work, and this plan leaves out a broken certificate with which it or etcd
+/// No restarts, if none could be proved: the API server does not work, and this plan leaves out a broken certificate with which it or etcd
 /// serves or is asked, or those of all administrators. The run would never end, and keep the one that brings them from beginning.
 fn blocked_proof(
     changed: &[String],
     inventory: &Inventory,
     live: &Live,
     profile: &Profile,
-) -> Option<Remaining> {
+) -> Option<Restarts> {
     let server = profile
         .with_role(Role::ApiServer)
         .filter(|_| !is_ready(live))?;
@@ -302,29 +306,31 @@ fn blocked_proof(
         credential.is_some_and(|one| !one.external && stays_broken(one, changed, inventory))
     };
     let logs_in = |id: &String| {
-        let is_there = inventory
-            .credential(id)
-            .is_some_and(|one| one.kubeconfig.is_some() || one.cert().is_some());
+        let is_there = inventory.credential(id).is_some_and(|one| {
+            let mut groups = one
+                .cert()
+                .into_iter()
+                .flat_map(|cert| cert.subject.organizations());
+            one.kubeconfig.is_some() || groups.any(|group| group == "system:masters")
+        });
         changed.contains(id) || is_there && !is_broken(&id)
     };
     let of_admin = profile.admin.iter().find(is_broken);
     let of_admin = of_admin.filter(|_| !profile.admin.iter().any(logs_in));
     let needed = needed.find(is_broken).map(|id| (id, "work"));
     let (broken, verb) = needed.or_else(|| Some((of_admin?, "be checked")))?;
-    Some(Remaining {
+    let waits = Remaining {
         consumer: server.id.clone(),
         command: Some("rescue-kit run".to_owned()),
         why: format!(
             "cannot {verb} while {broken} is left out, so this run restarts nothing; renew that or install its answer, then"
         ),
+    };
+    Some(Restarts {
+        waits: Some(waits),
+        left_out: Some(broken.clone()),
+        ..Restarts::default()
     })
-}
-
-/// Whether any component runs, and so still uses what it read at its start.
-pub(super) fn any_runs(inventory: &Inventory, profile: &Profile) -> bool {
-    let mut consumers = profile.consumer.iter();
-    let live = inventory.live.as_ref();
-    live.is_some_and(|live| consumers.any(|consumer| !is_down(&consumer.id, live)))
 }
 
 /// A broken credential that this plan does not renew, and without which a component exits at its start.

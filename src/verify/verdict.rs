@@ -240,8 +240,16 @@ impl Judge<'_> {
     /// The keys of CAs that cannot be read although a component needs them to start. Other keys of CAs may be kept in any form.
     fn keys_of_cas(&self) -> impl Iterator<Item = Reason> {
         self.inventory.authorities.iter().filter_map(|ca| {
-            let Observed::Unknown(why) = &ca.key else {
-                return None;
+            let (why, remedy) = match (&ca.key, &ca.key_flaw) {
+                (Observed::Unknown(why), _) => (
+                    why,
+                    "correct the flag, or restore the file: rescue-kit backup list",
+                ),
+                (_, Some(why)) => (
+                    why,
+                    "correct its BEGIN and END lines in an editor before that component starts again",
+                ),
+                _ => return None,
             };
             let mut inputs = self.inventory.facts.inputs();
             let (component, flag, fact) =
@@ -250,7 +258,7 @@ impl Judge<'_> {
                 concern: Concern::Other,
                 subject: ca.id.clone(),
                 text: format!("--{flag} of {component} names {}, which {why}", fact.value),
-                remedy: "correct the flag, or restore the file: rescue-kit backup list".into(),
+                remedy: remedy.into(),
             })
         })
     }

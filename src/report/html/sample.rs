@@ -195,6 +195,7 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
         withdrawn_keys: Vec::new(),
         authorities: vec![AuthorityState {
             new_key: None,
+            key_flaw: None,
             may_be_planted: false,
             old_key: None,
             given: Vec::new(),
