@@ -21,6 +21,9 @@ const STAGE: &str = ".rescue-kit.new";
 /// The names of all files. It exists in [`STAGE`] only while they are moved out.
 const LIST: &str = ".list";
 
+/// The list until the files are synced. It is synced with them, which saves a commit of the file system.
+const DRAFT: &str = ".draft";
+
 /// A new file: its name and its content.
 pub type NewFile<'a> = (&'a str, &'a [u8]);
 
@@ -107,10 +110,12 @@ impl RunDir {
                 self.take(&stage, name)?;
                 moved.push((*name).to_owned());
             } else {
+                let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
+                stage.write_unsynced(DRAFT, names.join("\n").as_bytes())?;
                 let (staged, found) = parallel::both(|| stage.sync(), || self.sync_names());
                 staged.and(found)?;
-                let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
-                stage.write(LIST, names.join("\n").as_bytes())?;
+                stage.take_as(LIST, &stage, DRAFT)?;
+                stage.sync_names()?;
                 self.put_in_place(&stage, &mut moved)?;
             }
             self.remove_empty(STAGE)
@@ -119,6 +124,7 @@ impl RunDir {
         if written.is_err() {
             // Without the list, the next call removes what is left here.
             stage.remove_file(LIST)?;
+            stage.remove_file(DRAFT)?;
             moved.iter().try_for_each(|name| self.remove_file(name))?;
             let mut names = files.iter().map(|(name, _)| name);
             names.try_for_each(|name| stage.remove_file(name))?;
@@ -220,8 +226,12 @@ impl RunDir {
 
     /// Moves a file out of `stage`. Fails if another process has made a file with this name: its content could be anything.
     fn take(&self, stage: &Self, name: &str) -> Result<(), StoreError> {
+        self.take_as(name, stage, name)
+    }
+
+    fn take_as(&self, name: &str, stage: &Self, former: &str) -> Result<(), StoreError> {
         let (from, to) = (
-            stage.entry(name, Missing::Error)?,
+            stage.entry(former, Missing::Error)?,
             self.entry(name, Missing::Error)?,
         );
         let (old, new) = (from.directory(), to.directory());
