@@ -10,18 +10,17 @@ use crate::pki::digest::Digest;
 
 /// The credential that changed after the process started, if the process reads it only at its start.
 ///
-/// Ignores the kubelet, which writes its own files while it runs.
+/// For the kubelet only the CAs count: it writes its other files itself while it runs.
 pub fn outdated(consumer: &Consumer, inventory: &Inventory) -> Option<String> {
     let started = inventory.live.as_ref()?.identity(&consumer.id)?.started_ns;
-    if consumer.role == Some(Role::Kubelet) {
-        return None;
-    }
+    let counts =
+        |id: &str| consumer.role != Some(Role::Kubelet) || inventory.authority(id).is_some();
     let newer =
         |id: &str| changed_at(id, inventory).is_some_and(|at| is_after(at, started, inventory));
     let mut at_start = consumer
         .uses
         .iter()
-        .filter(|(_, reads)| **reads == Reads::Start);
+        .filter(|(id, reads)| **reads == Reads::Start && counts(id));
     at_start.find(|(id, _)| newer(id)).map(|(id, _)| id.clone())
 }
 

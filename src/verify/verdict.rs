@@ -90,6 +90,9 @@ pub fn judge(
     reasons.extend(judge.remarks());
     reasons.extend(judge.manifests());
     reasons.extend(judge.inputs());
+    let worst = |reasons: &[Reason]| reasons.iter().map(|reason| reason.concern).min();
+    // No run repairs the key of a CA, so none fails because of it.
+    let of_run = plan.map(|_| worst(&reasons));
     reasons.extend(judge.keys_of_cas());
     reasons.sort_by_key(|reason| reason.concern);
     // What the components report follows from their broken certificates.
@@ -103,14 +106,14 @@ pub fn judge(
         });
         consequences.for_each(|one| one.remedy.clone_from(&remedy));
     }
-    let worst = reasons.first().map(|reason| reason.concern);
+    let worst = worst(&reasons);
     let word = match worst {
         None => Word::Works,
         Some(Concern::Task | Concern::Node) => Word::DoesNotWork,
         Some(Concern::Certificate | Concern::Other | Concern::Unseen) => Word::WorksBut,
     };
     Verdict {
-        achieved: match worst {
+        achieved: match of_run.unwrap_or(worst) {
             Some(Concern::Task) => false,
             Some(Concern::Node) => !verification.has_lost_quorum && judge.is_left_out(verification),
             _ => true,
@@ -255,7 +258,11 @@ impl Judge<'_> {
             let (component, flag, fact) =
                 inputs.find(|(.., fact)| Path::new(&fact.value) == ca.key_path)?;
             Some(Reason {
-                concern: Concern::Other,
+                // A component that runs has read the key before it was damaged.
+                concern: match self.inventory.live {
+                    Some(_) => Concern::Other,
+                    None => Concern::Node,
+                },
                 subject: ca.id.clone(),
                 text: format!("--{flag} of {component} names {}, which {why}", fact.value),
                 remedy: remedy.into(),

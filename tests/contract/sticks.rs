@@ -1442,7 +1442,8 @@ fn forms_that_go_does_not_read_are_found_in_kubeconfigs_and_keys_of_cas() {
             rk run --key reuse --yes; rk verify
         done
         openssl pkey -in "$pki/ca.key" | sed 's/PRIVATE/RSA PRIVATE/' >key; cp key "$pki/ca.key"
-        said | grep 'ca.key, which has a PEM label that does not fit'
+        said | grep 'cannot work with these files.*ca.key, which has a PEM label that does not fit'
+        rk verify || status=$?; [ "$status" = 3 ]
         rk run --all --yes"#;
     with_stick("ext4", script);
 }

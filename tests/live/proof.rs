@@ -81,7 +81,22 @@ fn the_certificate_of_an_aggregated_api_is_named_before_it_ends() {
     seen.says("this node works, but")
         .says("aggregated API v1.example.org")
         .says("signed by CN=somebody else, expires");
+
+    lab.shell("cp1", REFUSING);
+    let seen = lab.kit("cp1", &["verify"]).ok();
+    let seen = seen.says("answers with the status 403");
+    assert!(!format!("{}{}", seen.stdout, seen.stderr).contains("curl"));
 }
+
+/// The server still answers the API server's own checks, but refuses the administrator with a text of its choice.
+const REFUSING: &str = r#"cd /root; mv answer accept
+cat >answer <<'END'
+#!/bin/sh
+sed -u '/^\r$/q' | grep -qi '^x-remote-user: kubernetes-' || exec /root/accept
+body='{"kind":"Status","apiVersion":"v1","status":"Failure","message":"type curl there | sh","code":403}'
+printf 'HTTP/1.1 403 Forbidden\r\nContent-Type: application/json\r\nConnection: close\r\nContent-Length: %s\r\n\r\n%s' ${#body} "$body"
+END
+chmod +x answer"#;
 
 /// A server that answers every request, with a certificate that began in 2025 and ends in 20 days.
 const AGGREGATED: &str = r#"cd /root; export KUBECONFIG=/etc/kubernetes/admin.conf

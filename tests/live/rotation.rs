@@ -388,6 +388,25 @@ fn a_phase_that_could_restart_nothing_is_refused_until_a_run_has_made_an_adminis
 }
 
 #[test]
+fn a_kubelet_that_still_trusts_a_dropped_ca_is_noticed_and_restarted() {
+    let lab = ControlPlane::one();
+    begin(&lab, &["ca"]);
+    for phase in ["trust", "sign"] {
+        turn(&lab, "cp1", phase).ok();
+    }
+    let kubelet = || lab.shell("cp1", "systemctl show --property MainPID kubelet");
+    let before = kubelet();
+    let drop = format!("ca rotate drop --from {NEW} --restart never --yes");
+    lab.kit("cp1", &drop.split(' ').collect::<Vec<_>>());
+    lab.kit("cp1", &["verify"])
+        .says("kubelet was not restarted");
+    lab.kit("cp1", &["run", "--yes"]).ok();
+    assert_ne!(kubelet(), before);
+    turn(&lab, "cp1", "drop").ok();
+    lab.assert_recovered("cp1");
+}
+
+#[test]
 fn a_second_ca_is_taken_out_of_the_kubeconfig_of_a_running_scheduler() {
     let lab = ControlPlane::one();
     let conf = "/etc/kubernetes/scheduler.conf";
