@@ -252,7 +252,7 @@ fn a_path_that_needs_quotes_in_a_unit_is_refused() {
 fn a_hostile_node_name_cannot_inject_text() {
     let node = Node::real("p256", "fresh");
     let flags = "/var/lib/kubelet/kubeadm-flags.env";
-    let name = r#"a'b\"c{at}:$(id)#%n\u001b[31m"#;
+    let name = r#"a'b\"c{at}$(id)#%n\u001b[31m"#;
     node.write(
         flags,
         format!("KUBELET_KUBEADM_ARGS=\"--hostname-override={name}\"\n"),

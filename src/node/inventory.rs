@@ -230,6 +230,9 @@ pub struct CredentialState {
     /// Another account can change the file, and neither the CA's signature nor the key shows that the certificate is its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_be_planted: bool,
+    /// The same holds for the file of the key: that account may have chosen its content, owner and mode.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub key_may_be_planted: bool,
     /// It is a certificate of etcd's CA, and another account can change its file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_changeable: bool,
@@ -490,6 +493,11 @@ impl CredentialState {
     /// Whether key and certificate match; `None` if one of them cannot be read.
     pub fn pairs(&self) -> Option<bool> {
         pairs(self.cert(), &self.key)
+    }
+
+    /// Whether this key itself signed the certificate. An intermediate CA may be expired or limited, and still sign anything.
+    pub fn is_signed_by(&self, key: Digest) -> bool {
+        self.anchor == Some(key) && self.intermediates.is_empty()
     }
 
     /// The path that reports show for the credential.

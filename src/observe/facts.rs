@@ -542,10 +542,10 @@ pub(super) fn node_name(
     if let Some(fact) = flag(facts, "fact:hostname") {
         candidates.push((fact.value, fact.why));
     }
-    // That is a user of Kubernetes, such as `system:kube-controller-manager`: the CA would sign a login with its name.
+    // That is a user of Kubernetes, such as `system:kube-controller-manager` or a mail address: the CA would sign a login with its name.
     let mut names = candidates
         .into_iter()
-        .filter(|(name, _)| !name.starts_with("system:"));
+        .filter(|(name, _)| !name.contains([':', '@']));
     if let Some((name, why)) = names.next() {
         facts.add("fact:node-name", name, why);
     }

@@ -170,6 +170,7 @@ pub fn observe(
             let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
             credential.may_be_planted =
                 writers.may_be_planted(credential, ca, key_owner, (profile, &facts));
+            credential.key_may_be_planted = writers.may_have_planted_key(credential, ca, profile);
             credential.is_changeable =
                 ETCD_CAS.iter().any(|id| ca.is(id)) && !writers.is_roots(credential);
             let chosen = writers.chosen(credential, ca, &reader, profile);
@@ -574,6 +575,7 @@ fn blank(id: &str, rule: &Credential) -> CredentialState {
         flaw: None,
         is_key_odd: false,
         may_be_planted: false,
+        key_may_be_planted: false,
         is_changeable: false,
         chosen: None,
         taken: Vec::new(),

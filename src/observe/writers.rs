@@ -143,6 +143,21 @@ impl Writers<'_> {
         }
     }
 
+    /// Whether a user may have put any file in the place of a key, also one of root's. For an administrator's key, every account counts.
+    pub(super) fn may_have_planted_key(
+        self,
+        leaf: &CredentialState,
+        ca: &AuthorityState,
+        profile: &Profile,
+    ) -> bool {
+        let is_open = |(_, key): (&Path, &Path)| {
+            self.of(key).is_some_and(|rights| {
+                rights.are_of_user() || rights != Rights::Own && profile.admin.contains(&leaf.id)
+            })
+        };
+        !self.disk.has_secrets() && !is_proved(leaf, ca) && leaf.files().is_some_and(is_open)
+    }
+
     /// Whether such an account may have put there what the CA signed for somebody else.
     pub(super) fn borrowed(
         self,
@@ -255,6 +270,6 @@ fn is_proved(leaf: &CredentialState, ca: &AuthorityState) -> bool {
 }
 
 fn is_signed(leaf: &CredentialState, ca: &AuthorityState) -> bool {
-    let is_of_ca = |anchor| ca.key.present().is_none_or(|key| key.public == anchor);
-    leaf.anchor.is_some_and(is_of_ca)
+    let key = ca.key.present();
+    leaf.anchor.is_some() && key.is_none_or(|key| leaf.is_signed_by(key.public))
 }

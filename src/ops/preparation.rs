@@ -128,11 +128,15 @@ pub(super) fn preflight(target: &Target, plan: &Plan, backup: u64) -> Result<(),
         if let Some((why, command)) = why_kept(target, commit)? {
             let path = commit.at.path();
             let text = format!("{} cannot be replaced: it {why}", path.display());
-            refusals.push(refuse(
-                path,
-                text,
-                &format!("{command} {}", quoted_path(path)),
-            ));
+            // The path of a copy names another file on this machine, and with the root before it, its links can lead there.
+            let hint = if target.disk.is_live() {
+                format!("{command} {}", quoted_path(path))
+            } else {
+                format!(
+                    "find that file in the copy without following a link, and use `{command}` on it"
+                )
+            };
+            refusals.push(refuse(path, text, &hint));
         }
     }
     let (needed, free) = (

@@ -75,7 +75,7 @@ pub enum CertError {
     #[error("holds a trusted certificate, which only openssl reads")]
     Trusted,
     #[error(
-        "is not plain PEM text: with blanks, empty lines or binary data, openssl may show another certificate"
+        "is not plain PEM text: with blanks, empty lines, further marks or binary data, other programs may find another certificate"
     )]
     Ambiguous,
     #[error("holds a certificate whose {part} is malformed")]

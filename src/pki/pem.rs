@@ -77,7 +77,7 @@ pub fn is_read_by_go(text: &[u8]) -> bool {
         return true;
     }
     let has = |line: &[u8], part: &[u8]| line.windows(part.len()).any(|window| window == part);
-    // No program finds a mark in a comment, unless a CR or the size of openssl's buffer ends that line.
+    // Go and openssl find no mark in a comment, unless a CR or the size of openssl's buffer ends that line.
     let is_comment =
         |line: &[u8]| line.starts_with(b"#") && line.len() < 200 && !line.contains(&b'\r');
     let begins = |line: &&[u8]| {
@@ -91,7 +91,7 @@ pub fn is_read_by_go(text: &[u8]) -> bool {
             .and_then(|rest| rest.strip_suffix(b"-----"));
         label.is_some_and(|label| {
             let is_glued = label.ends_with(b"PRIVATE KEY") && !label.ends_with(b" PRIVATE KEY");
-            !label.contains(&b'-') && !has(label, b"X509") && !is_glued
+            is_label(label) && !has(label, b"X509") && !is_glued
         })
     };
     let lines = text.split_inclusive(|byte| *byte == b'\n').map(trimmed_end);
@@ -107,11 +107,17 @@ pub fn is_read_by_go(text: &[u8]) -> bool {
     })
 }
 
-/// Whether openssl finds the same blocks as [`blocks`]. It skips what Go skips, and would also read DER before them.
+/// Whether openssl and `GnuTLS` find the same blocks as [`blocks`]. The first skips what Go skips, and would also read DER before them.
+/// The second finds a mark in a comment, too, and compares only the beginning of a label.
 pub fn is_plain(text: &[u8]) -> bool {
+    let found = blocks(text).unwrap_or_default();
+    let is_alike = |tag: &str| tag.starts_with("CERTIFICATE") && tag != "CERTIFICATE";
     let text = String::from_utf8_lossy(text);
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     let blocks = text.split("-----BEGIN ").skip(1);
+    if blocks.clone().count() != found.len() || found.iter().any(|block| is_alike(&block.tag)) {
+        return false;
+    }
     let mut lines = blocks
         .filter_map(|rest| rest.split("-----END ").next())
         .flat_map(str::lines);
@@ -152,8 +158,11 @@ pub fn encode(tag: &str, der: &[u8]) -> Zeroizing<String> {
 /// The label, if the line is a BEGIN line.
 fn label(line: &[u8]) -> Option<String> {
     let tag = line.strip_prefix(b"-----BEGIN ")?.strip_suffix(b"-----")?;
-    let plain = tag.iter().all(|byte| (b' '..=b'~').contains(byte)) && !tag.contains(&b'-');
-    plain.then(|| String::from_utf8_lossy(tag).into_owned())
+    is_label(tag).then(|| String::from_utf8_lossy(tag).into_owned())
+}
+
+fn is_label(text: &[u8]) -> bool {
+    text.iter().all(|byte| (b' '..=b'~').contains(byte)) && !text.contains(&b'-')
 }
 
 /// Reads up to the END line and returns the block as the `pem` crate expects it: with LF, and with one blank line after the

@@ -29,7 +29,6 @@ use crate::node::inventory::{
 };
 use crate::node::live_state::{Obstacle, ObstacleKind, Other, Outcome};
 use crate::node::location::{Meta, Observed, Version};
-use crate::node::passwd::FIRST_USER;
 use crate::node::profile::{Consumer, Profile, Reads, RestartKind, Software};
 use crate::pki::cert::Cert;
 use crate::pki::cert_template::Template;
@@ -592,18 +591,14 @@ fn meta_plan(
         && inventory
             .credential(credential)
             .is_some_and(|old| old.key.present().is_none());
-    // A user may have made the file that a kubeconfig names, as in his home.
     let is_unproved_key = parts
         .iter()
         .any(|(slot, _)| matches!(slot, Slot::Key | Slot::Pem))
-        && inventory.credential(credential).is_some_and(|old| {
-            matches!(old.placement, Placement::Referenced { .. })
-                && (old.anchor.is_none() || old.pairs() != Some(true))
-        });
+        && inventory
+            .credential(credential)
+            .is_some_and(|old| old.key_may_be_planted);
     match expect {
-        Observed::Present(old) if is_unproved_key && old.meta.uid >= FIRST_USER => {
-            MetaPlan::Create { mode, owner }
-        },
+        _ if is_unproved_key => MetaPlan::Create { mode, owner },
         Observed::Present(old) if is_first_key && old.meta.mode & 0o044 != 0 => {
             MetaPlan::Create { mode, owner }
         },

@@ -258,9 +258,8 @@ fn origin(
     let is_chosen = is_chosen_for_company(credential, policy);
     let keeps_subject =
         !is_chosen && (vouched == Vouched::All || policy.rotation.is_some() && is_proved);
-    let is_sound = inventory.sharing(credential).all(|one| one.flaw.is_none());
     match (own, over.filter(|t| rewrites(t))) {
-        (Some(old), None) if is_sound && keeps_subject => {
+        (Some(old), None) if keeps_subject && is_sound(credential, inventory) => {
             Ok((Origin::Old(Box::new(old.clone())), Vec::new()))
         },
         (Some(old), over) => {
@@ -306,6 +305,11 @@ fn origin(
     }
 }
 
+/// Whether no credential of this file has a flaw.
+fn is_sound(credential: &CredentialState, inventory: &Inventory) -> bool {
+    inventory.sharing(credential).all(|one| one.flaw.is_none())
+}
+
 /// What of an old certificate may be repeated in one that a CA of this node signs.
 #[derive(Clone, Copy, Eq, PartialEq)]
 enum Vouched {
@@ -325,21 +329,23 @@ fn vouched(
     let authority = inventory.authority(&credential.signer);
     let key = authority.and_then(|authority| authority.key.present());
     // Everybody can have the certificate of somebody else, but not its key.
-    let is_signed = key.is_none_or(|key| {
-        credential.anchor == Some(key.public) && credential.pairs() == Some(true)
-    });
+    let is_signed = key
+        .is_none_or(|key| credential.is_signed_by(key.public) && credential.pairs() == Some(true));
+    // A flawed certificate gets the layout's usages, so a mere server can become a login, and a client a server.
+    let is_sound = is_sound(credential, inventory);
     let fits = source::is_subject(&old.subject, &credential.id, profile, &inventory.facts);
     // The layout has no subject for a certificate that only a flag names, and that of a mere server logs nobody in.
     let is_server = profile
         .credential
         .get(&credential.id)
         .is_some_and(|rule| rule.signer.is_empty())
-        && credential.flaw.is_none()
+        && is_sound
         && old.extended_usages == ["serverAuth"];
     // Where there is no administrator's credential, the names of other servers are worth something.
     let is_limited = inventory.scope == Scope::Files && profile.admin.is_empty()
         || authority.is_some_and(|ca| ca.is_shared(inventory));
-    if old.is_ca || credential.may_be_planted || is_limited && !is_signed {
+    let is_renewal = is_signed && (is_sound || key.is_none());
+    if old.is_ca || credential.may_be_planted || is_limited && !is_renewal {
         Vouched::Nothing
     } else if is_signed || fits || is_server {
         Vouched::All
@@ -652,7 +658,8 @@ fn key(
     policy: &Policy,
     over: Option<&Template>,
 ) -> KeyPlan {
-    let reuse = policy.reuse_keys || inventory.signs_tokens(credential);
+    let reuse =
+        policy.reuse_keys && !credential.key_may_be_planted || inventory.signs_tokens(credential);
     let is_usable = credential.pairs() != Some(false) && !inventory.has_key_of_ca(credential);
     if reuse && credential.key.present().is_some() && is_usable {
         return KeyPlan::Reuse;

@@ -104,9 +104,9 @@ fn is_foreign(authority: &AuthorityState, inventory: &Inventory) -> bool {
         .filter(|leaf| leaf.signer == authority.id);
     if authority.is_shared(inventory) {
         // Its key opens all tenants. Each new certificate repeats an old one whose key the tenant has: another would get any name.
-        let key = authority.key.present().map(|key| key.public);
-        let is_own = |leaf: &CredentialState| leaf.anchor == key && leaf.pairs() == Some(true);
-        return key.is_some() && !leaves.all(is_own);
+        return authority.key.present().is_some_and(|key| {
+            !leaves.all(|leaf| leaf.is_signed_by(key.public) && leaf.pairs() == Some(true))
+        });
     }
     let mut signed = leaves.filter_map(|leaf| leaf.signed.present()).peekable();
     signed.peek().is_some() && signed.all(|signed| !signed)
@@ -165,12 +165,18 @@ pub fn unusable_place(credential: &CredentialState, inventory: &Inventory) -> Op
         places.push(key);
     }
     let pem = matches!(credential.placement, Placement::Pem { .. });
+    // The path of a copy names another file on this machine.
+    let place = if inventory.scope == Scope::Files {
+        "in the copy, "
+    } else {
+        ""
+    };
     let refuse = |path: &Path, why: &str| Finding {
         code: Code::Unreadable,
         severity: Severity::Critical,
         subject: credential.id.clone(),
         text: format!("{} ({}) {why}", credential.id, path.display()),
-        remedy: Remedy::from(format!("mend or move {} away", quoted_path(path)))
+        remedy: Remedy::from(format!("{place}mend or move {} away", quoted_path(path)))
             .or(Remedy::Skip(credential.id.clone())),
     };
     let entry = inventory

@@ -532,10 +532,10 @@ fn issue(stage: &Stage, now: Utc) -> String {
         &end,
     ));
     for name in &recipe.names {
-        let verb = if recipe.add.contains(name) {
-            "adds"
-        } else {
-            "keeps"
+        // Not by the reasons, which are mere text in a plan's file.
+        let verb = match &recipe.origin {
+            Origin::Old(old) if old.sans.contains(&name.san) => "keeps",
+            _ => "adds",
         };
         let line = format!("{}: {}", name.san, printable(&name.why));
         let label = format!("{:28} {verb}", "");

@@ -257,12 +257,13 @@ impl Judge<'_> {
             let mut inputs = self.inventory.facts.inputs();
             let (component, flag, fact) =
                 inputs.find(|(.., fact)| Path::new(&fact.value) == ca.key_path)?;
+            // Kubernetes may read a file that is closed to this user, or a key of another algorithm.
+            let is_damaged = self.inventory.version(&ca.key_path).is_some()
+                && ca.cert().is_some_and(|cert| cert.key.can_be_made());
+            // A component that runs has read the key before it was damaged.
+            let is_fatal = is_damaged && self.inventory.live.is_none();
             Some(Reason {
-                // A component that runs has read the key before it was damaged.
-                concern: match self.inventory.live {
-                    Some(_) => Concern::Other,
-                    None => Concern::Node,
-                },
+                concern: if is_fatal { Concern::Node } else { Concern::Other },
                 subject: ca.id.clone(),
                 text: format!("--{flag} of {component} names {}, which {why}", fact.value),
                 remedy: remedy.into(),

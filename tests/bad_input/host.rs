@@ -431,6 +431,74 @@ fn a_user_who_made_the_file_of_a_missing_key_does_not_get_the_new_one() {
     assert_eq!(shell("stat -c %u tmp/k").stdout, "0\n");
 }
 
+/// Root's `admin.conf` names files of root's in the home of a user, who cannot read the key.
+const IN_HOME: &str = r#"for part in certificate key; do
+        sed -n "s/.*client-$part-data: //p" etc/kubernetes/admin.conf | base64 -d >home/jane/$part
+    done
+    chmod 600 home/jane/key; named /home/jane/certificate /home/jane/key etc/kubernetes/admin.conf
+    forge() {
+        openssl req -x509 -newkey rsa:2048 -nodes -addext basicConstraints=CA:FALSE -keyout home/jane/key -out home/jane/certificate "$@"
+        chown 1000 home/jane/*
+    }
+"#;
+
+#[test]
+fn the_owner_of_a_directory_does_not_get_a_key_of_roots_in_it() {
+    let second_ca = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=second -keyout ca.key -out ca.crt; cat ca.crt >>$pki/ca.crt
+        forge -subj /CN=jane -CA ca.crt -CAkey ca.key -addext extendedKeyUsage=serverAuth";
+    let by_flag = "cp $pki/apiserver-kubelet-client.crt home/jane/client.crt; echo x >home/jane/key; chown 1000 home/jane/key
+        sed -i 's,/home/jane/key,/root/key,' etc/kubernetes/admin.conf
+        sed -i 's,\\(kubelet-client-certificate=\\).*,\\1/home/jane/client.crt,; s,\\(kubelet-client-key=\\).*,\\1/home/jane/key,
+            s|^    volumeMounts:|&\\n    - {mountPath: /home/jane, name: own}|
+            s|^  volumes:|&\\n  - {name: own, hostPath: {path: /home/jane}}|' etc/kubernetes/manifests/kube-apiserver.yaml; mkdir root";
+    for (attack, key) in [
+        ("", "new"),
+        (
+            "cp -p home/jane/certificate home/jane/key; chmod 644 home/jane/key",
+            "new",
+        ),
+        (
+            "forge -subj /CN=jane; echo x >home/jane/certificate",
+            "reuse",
+        ),
+        (second_ca, "new"),
+        (by_flag, "new"),
+    ] {
+        let node = Node::real("p256", "expired");
+        let script = format!("{HOOK}{IN_HOME}{attack}");
+        other("sh", &["-ec", &script], &node.root).exits(0);
+        let before = node.read("/home/jane/key");
+        node.run(&["run", "--key", key, "--yes"]).exits(0);
+        assert_ne!(node.read("/home/jane/key"), before, "{attack}");
+        let owner = other("stat", &["-c", "%u %a", "home/jane/key"], &node.root);
+        assert_eq!(owner.stdout, "0 600\n", "{attack}");
+    }
+}
+
+#[test]
+fn refresh_gives_nothing_for_a_forgery_that_a_run_has_recorded() {
+    let node = Node::real("p256", "expired");
+    let attack = r#"echo jane:x:1000:1000::/home/jane:/bin/sh >etc/passwd
+        forge -subj /O=kubeadm:cluster-admins/CN=kubernetes-admin; mkdir home/jane/.kube
+        sed "s,client-certificate:.*,client-certificate-data: $(base64 -w0 home/jane/certificate),
+            s,client-key:.*,client-key-data: $(base64 -w0 home/jane/key)," etc/kubernetes/admin.conf >home/jane/.kube/config
+        chown -R 1000:1000 home/jane"#;
+    let script = format!("{HOOK}{IN_HOME}{attack}");
+    other("sh", &["-ec", &script], &node.root).exits(0);
+    node.run(&["run", "--yes"]).exits(0);
+    node.run(&["kubeconfig", "refresh", "--for", "jane", "--yes"])
+        .prints("its certificate was not signed by this");
+}
+
+#[test]
+fn a_lost_ca_is_not_taken_from_the_kubeconfig_of_another_account() {
+    let node = Node::real("p256", "fresh");
+    let script = "cd etc/kubernetes; chown 997 scheduler.conf; rm pki/ca.crt kubelet.conf controller-manager.conf";
+    other("sh", &["-ec", script], &node.root).exits(0);
+    node.run(&["inspect"])
+        .prints("take it out of /etc/kubernetes/admin.conf");
+}
+
 #[test]
 fn an_attribute_whose_name_is_not_utf8_takes_no_memory() {
     let node = Node::real("p256", "expired");

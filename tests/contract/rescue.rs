@@ -144,7 +144,8 @@ fn a_run_replaces_no_link_that_leads_to_its_backup() {
     symlink(current, node.path("/var/lib/rescue-kit")).unwrap();
     node.run(&["run", "--yes"])
         .exits(5)
-        .says("is a link to a directory");
+        .says("is a link to a directory")
+        .says("find that file in the copy");
 }
 
 #[test]
@@ -284,6 +285,45 @@ fn the_certificate_of_another_server_is_not_renewed_for_a_copy_without_its_key()
     node.run(&words).exits(0);
     let cert = x509(&node.path(&format!("{PKI}/etcd/server.crt")), &["-text"]);
     assert!(!cert.contains("DNS:kubernetes"), "{cert}");
+}
+
+/// The new certificate gets the usages of the layout, so the old one's names and subject would open more than they did.
+#[test]
+fn a_copied_tree_gets_no_names_or_subject_repeated_with_further_usages() {
+    let prepare = |script: &str| {
+        let node = Node::real("p256", "fresh");
+        let new = "cd etc/kubernetes/pki; new() { openssl req -x509 -newkey rsa:2048 -nodes \"$@\"; }
+            leaf() { name=$1; shift; new -keyout $name.key -out $name.crt -addext basicConstraints=CA:FALSE \"$@\"; }";
+        other("sh", &["-ec", &format!("{new}\n{script}")], &node.root).exits(0);
+        node
+    };
+    let etcd = prepare(
+        "cp ca.crt ca.key etcd; sed -i /--name=/d ../manifests/etcd.yaml; rm ../*.conf ../manifests/kube-*; echo e1 >../../hostname
+        leaf etcd/server -subj /CN=alice@example.org -CA ca.crt -CAkey ca.key -addext extendedKeyUsage=clientAuth -addext subjectAltName=DNS:kubernetes",
+    );
+    let only = "run --profile kubeadm-etcd --only etcd-server --yes";
+    let mut words: Vec<&str> = only.split(' ').collect();
+    let said = etcd.json(&words);
+    let hint = said["error"]["refusals"][0]["hint"].as_str().unwrap();
+    let flags = hint.split(' ').skip_while(|word| *word != "--san");
+    words.extend(flags.map(|word| word.trim_matches('\'')));
+    etcd.run(&words).exits(0);
+    let cert = x509(&etcd.path(&format!("{PKI}/etcd/server.crt")), &["-text"]);
+    assert!(
+        !cert.contains("DNS:kubernetes") && !cert.contains("alice"),
+        "{cert}"
+    );
+
+    let shared = prepare(
+        "new -subj /CN=second -keyout ../../k -out ../../c; cat ../../c >>ca.crt; own=apiserver-kubelet-client
+        leaf $own -subj /O=system:masters/CN=chosen -CA ../../c -CAkey ../../k -addext extendedKeyUsage=serverAuth
+        ln -s $own.crt serving.crt; ln -s $own.key serving.key
+        printf 'tlsCertFile: %s.crt\\ntlsPrivateKeyFile: %s.key\\n' /etc/kubernetes/pki/serving /etc/kubernetes/pki/serving >>../../../var/lib/kubelet/config.yaml",
+    );
+    shared
+        .run(&["run", "--all", "--yes"])
+        .exits(5)
+        .says("only a certificate with its key tells its user");
 }
 
 /// Whoever made the tree could have written any command into its plan, for the operator to paste.

@@ -194,7 +194,7 @@ fn a_rotation_drops_no_new_key_and_takes_no_ca_that_was_added_later() {
         cp -a root ended; for phase in 'sign --from new' drop; do rk --root ended ca rotate $phase --yes; done
         cmp new/ca.crt ended/etc/kubernetes/pki/ca.crt
         cat new/etcd-ca.crt >>new/ca.crt
-        for phase in trust sign; do refused 'did not sign the certificate before it' ca rotate $phase --from new --yes; done";
+        for phase in trust sign; do refused 'is not the CA of the certificate before it' ca rotate $phase --from new --yes; done";
     with_stick("ext4", script);
 }
 
@@ -508,7 +508,7 @@ fn no_ca_follows_a_root() {
     let script = r"rk ca rotate begin ca --out new --yes
         openssl req -x509 -newkey ed25519 -nodes -subj /CN=other -keyout other.key -out other.crt
         openssl x509 -in new/ca.crt -CA other.crt -CAkey other.key >cross.crt; cat cross.crt other.crt >>new/ca.crt
-        refused 'did not sign the certificate before it' ca rotate trust --from new --yes";
+        refused 'is not the CA of the certificate before it' ca rotate trust --from new --yes";
     with_stick("ext4", script);
 }
 
@@ -644,8 +644,11 @@ fn a_ca_file_in_which_openssl_finds_another_certificate_is_refused() {
         binary() { openssl x509 -in "$true" -outform der; echo; cat "$pki/ca.crt"; }
         empty_line() { sed 3G "$pki/ca.crt"; cat "$true"; }
         padded() { sed "1s/$/$(printf %300s)/" "$pki/ca.crt"; cat "$true"; }
+        labelled() { echo '-----BEGIN É-----'; cat "$pki/ca.crt" "$true"; }
+        commented() { cat "$true"; sed '1s/^/#/' "$pki/ca.crt"; }
+        longer() { cat "$true"; sed 's/CERTIFICATE/& CHAIN/' "$pki/ca.crt"; }
         { printf 'M\374ller\r\n'; sed 's/$/\r/' "$true"; } >honest.crt; rk ca bundle honest.crt
-        for make in indented binary empty_line padded; do
+        for make in indented binary empty_line padded labelled commented longer; do
             $make >copy/ca.crt
             refused 'is not plain PEM text' run --ca-from copy --check
             refused 'is not plain PEM text' ca rotate trust --from copy --check
@@ -1051,7 +1054,8 @@ fn a_node_without_runs_keeps_no_ca_behind_a_forged_link() {
         cat new/ca.crt link.crt "$pki/apiserver.crt" former.crt >forged/ca.crt
         for phase in trust sign; do rk ca rotate $phase --from new --yes; done
         rm -r root/var/lib/rescue-kit/runs
-        rk ca rotate drop --from forged --yes; cmp new/ca.crt "$pki/ca.crt""#;
+        refused 'is not the CA of' ca rotate drop --from forged --yes
+        rk ca rotate drop --from new --yes; cmp new/ca.crt "$pki/ca.crt""#;
     with_stick("ext4", script);
 }
 
@@ -1444,6 +1448,7 @@ fn forms_that_go_does_not_read_are_found_in_kubeconfigs_and_keys_of_cas() {
         openssl pkey -in "$pki/ca.key" | sed 's/PRIVATE/RSA PRIVATE/' >key; cp key "$pki/ca.key"
         said | grep 'cannot work with these files.*ca.key, which has a PEM label that does not fit'
         rk verify || status=$?; [ "$status" = 3 ]
+        rk inspect | grep 'RK0021 /etc/kubernetes/pki/ca.key has a PEM label'
         rk run --all --yes"#;
     with_stick("ext4", script);
 }
@@ -1459,4 +1464,34 @@ fn a_flaw_of_a_certificate_whose_key_signs_tokens_is_mended_by_one_run() {
         openssl verify -CAfile $ssl/ca.pem -purpose sslserver $ssl/kubernetes.pem"#;
     let other_nodes = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/other-nodes");
     with_stick("ext4", &script.replace("$OTHER_NODES", other_nodes));
+}
+
+#[test]
+fn a_stick_that_is_mounted_while_the_key_is_awaited_needs_its_digest() {
+    let script = r#"rk csr generate --all --only admin.conf --out stick; umount stick; mkdir late
+        { yes '' | head -c 70000; mount -o loop image late; cat "$pki/ca.key"; } |
+            refused 'is on a removable disk' csr sign late --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key -"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_plan_cannot_show_a_new_name_as_kept() {
+    let script = r#"rk plan --san apiserver=203.0.113.66 --out true.json || [ $? = 3 ]
+        python3 -c 'if 1:
+            import json, sys
+            plan = json.load(sys.stdin)
+            for name in plan["phases"]["stage"][0]["recipe"]["names"]: name["why"] = "the old certificate"
+            json.dump(plan, sys.stdout)' <true.json >plan.json
+        rk plan --from plan.json | grep 'adds 203.0.113.66'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_holder_of_a_leaf_cannot_put_his_ca_before_the_companys() {
+    let script = r#"mkdir copy
+        make() { name=$1; shift; openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=$name -keyout $name.key -out $name.crt "$@"; }
+        make company; make leaf -CA company.crt -CAkey company.key -addext basicConstraints=CA:FALSE
+        make his -CA leaf.crt -CAkey leaf.key; cat his.crt leaf.crt company.crt >copy/ca.crt
+        refused 'CN=leaf, which is not the CA of' ca rotate trust ca --from copy --check"#;
+    with_stick("ext4", script);
 }

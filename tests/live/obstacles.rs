@@ -107,3 +107,21 @@ fn q_a_user_who_takes_a_port_during_the_run_is_named() {
     lab.kit("cp1", &["resume", "--yes"]).exits(0);
     lab.assert_recovered("cp1");
 }
+
+#[test]
+fn q_a_controller_manager_that_could_not_read_its_key_again_is_not_stopped() {
+    let lab = ControlPlane::one();
+    lab.lab("expire", &[]);
+    let label = |from: &str, to: &str| {
+        let change = format!("sed -i 's/{from} PRIVATE/{to} PRIVATE/' /etc/kubernetes/pki/ca.key");
+        lab.shell("cp1", &change);
+    };
+    label("RSA", "EC");
+    let (inspected, refused) = told(&lab);
+    let text = "RK0021 /etc/kubernetes/pki/ca.key has a PEM label";
+    inspected.exits(3).says(text);
+    refused.exits(5).says(text).says("BEGIN and END lines");
+    label("EC", "RSA");
+    lab.rescue("cp1");
+    lab.assert_recovered("cp1");
+}

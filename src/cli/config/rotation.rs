@@ -48,6 +48,7 @@ fn refuse_broken_chain(path: &Path, chain: &[Cert]) -> Result<(), Failure> {
     // Anybody can put the key of a root into a certificate of his own CA.
     let follows = |cert: &Cert, issuer: &Cert| {
         crypto::verify(cert, cert).is_err()
+            && (issuer.is_ca || issuer.version == 1 && issuer.self_issued())
             && cert.issuer == issuer.subject
             && crypto::verify(cert, issuer).is_ok()
     };
@@ -55,7 +56,7 @@ fn refuse_broken_chain(path: &Path, chain: &[Cert]) -> Result<(), Failure> {
         return Ok(());
     };
     let text = format!(
-        "{} also has {}, which did not sign the certificate before it",
+        "{} also has {}, which is not the CA of the certificate before it",
         path.display(),
         pair[1].subject
     );

@@ -339,6 +339,10 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
     if let Some(input) = input {
         return pipe::sign(context, &signing, &input);
     }
+    if !context.global.check {
+        // A stick may have been mounted there while the key was awaited.
+        refuse_unproved(args)?;
+    }
     let seen = signing.sign(&args.folder)?;
     if !asks || seen.count(State::Acceptable) == 0 {
         return report(context, &authority, &seen, args);

@@ -214,6 +214,7 @@ pub fn findings(
     for authority in &inventory.authorities {
         all.extend(authority_findings(authority, inventory, renew_before));
         all.extend(bundle_finding(authority));
+        all.extend(key_form_finding(authority, inventory));
     }
     for credential in &inventory.credentials {
         all.extend(credential_findings(
@@ -488,6 +489,28 @@ fn bundle_finding(authority: &AuthorityState) -> Option<Finding> {
     ))
 }
 
+/// Reports the key of a CA that a flag names and that only rescue-kit can read. On the running node, that is an obstacle.
+fn key_form_finding(authority: &AuthorityState, inventory: &Inventory) -> Option<Finding> {
+    let why = authority
+        .key_flaw
+        .as_ref()
+        .filter(|_| inventory.live.is_none())?;
+    let mut inputs = inventory.facts.inputs();
+    let (component, ..) = inputs.find(|(.., fact)| Path::new(&fact.value) == authority.key_path)?;
+    let text = format!(
+        "{} {why}, so {component} cannot sign with it",
+        authority.key_path.display()
+    );
+    let hint = "correct its BEGIN and END lines in an editor";
+    Some(finding(
+        Code::Signer,
+        Severity::Critical,
+        &authority.id,
+        text,
+        hint,
+    ))
+}
+
 /// Where the operator finds a copy of a missing CA certificate: in a kubeconfig, on another node or in a backup. The owner of its directory
 /// could lead a copy by root elsewhere with a link.
 fn certificate_source(authority: &AuthorityState, inventory: &Inventory) -> Remedy {
@@ -499,7 +522,11 @@ fn certificate_source(authority: &AuthorityState, inventory: &Inventory) -> Reme
             .filter(|_| authority.is(&leaf.signer))?;
         let embedded = kubeconfig.ca.present()?;
         let is_right = embedded.iter().all(|cert| cert.flaw_as_issuer().is_none());
-        (kubeconfig.ca_file.is_none() && is_right).then_some(&kubeconfig.path)
+        // Another account could have added a CA of its own.
+        let owner = inventory.version(&kubeconfig.path)?.meta.uid;
+        let is_roots = !leaf.may_be_planted
+            && (owner == 0 || inventory.owner.is_some_and(|(uid, _)| uid == owner));
+        (kubeconfig.ca_file.is_none() && is_right && is_roots).then_some(&kubeconfig.path)
     });
     match holder {
         Some(path) => format!(

@@ -82,6 +82,20 @@ fn signer(access: &Access, obstacles: &mut Vec<Obstacle>) {
         let hint = "where the CA's key is elsewhere by policy, take --cluster-signing-cert-file and --cluster-signing-key-file out of its manifest, as kubeadm does";
         push(obstacles, ObstacleKind::Signer, key, text, hint);
     }
+    let mut authorities = access.inventory.authorities.iter();
+    if let Some(key) = key
+        && let Some(why) = authorities.find_map(|ca| {
+            ca.key_flaw
+                .as_ref()
+                .filter(|_| ca.key_path == Path::new(key))
+        })
+    {
+        let text = format!(
+            "{key} {why}: kube-controller-manager is configured to sign with it, and exits as soon as it gets its lease"
+        );
+        let hint = "correct its BEGIN and END lines in an editor";
+        push(obstacles, ObstacleKind::Signer, key, text, hint);
+    }
     let Some(Ok(certs)) = path.map(|path| access.certs(Path::new(path))) else {
         return;
     };

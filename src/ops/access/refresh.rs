@@ -507,7 +507,8 @@ fn is_of_cluster(target: &Target, done: &Refreshed, cert: &Cert) -> Result<bool,
     // The signature of a former CA proves nothing: it may have been replaced because its key leaked.
     let is_recorded = |before: &Inventory| {
         let mut admins = target.profile.admin.iter();
-        admins.any(|id| before.credential(id).and_then(CredentialState::cert) == Some(cert))
+        let is_it = |admin: &CredentialState| admin.cert() == Some(cert) && !admin.may_be_planted;
+        admins.any(|id| before.credential(id).is_some_and(is_it))
     };
     for name in runs::run_names(target)? {
         let dir = target

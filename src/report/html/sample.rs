@@ -165,6 +165,7 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
         flaw: None,
         is_key_odd: false,
         may_be_planted: false,
+        key_may_be_planted: false,
         is_changeable: false,
         chosen: None,
         taken: Vec::new(),
