@@ -170,7 +170,8 @@ pub fn observe(
             let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
             credential.may_be_planted =
                 writers.may_be_planted(credential, ca, key_owner, (profile, &facts));
-            credential.key_may_be_planted = writers.may_have_planted_key(credential, ca, profile);
+            credential.key_may_be_planted =
+                writers.may_have_planted_key(credential, ca, (profile, &facts));
             credential.is_changeable =
                 ETCD_CAS.iter().any(|id| ca.is(id)) && !writers.is_roots(credential);
             let chosen = writers.chosen(credential, ca, &reader, profile);

@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 
 use crate::host::fs::rights::NOBODY;
 use crate::host::fs::{Disk, Rights};
-use crate::node::facts::Facts;
+use crate::node::facts::{Facts, USER};
 use crate::node::inventory::{AuthorityState, Chosen, CredentialState};
 use crate::node::profile::{Profile, source};
 use crate::observe::reader::Reader;
@@ -148,10 +148,18 @@ impl Writers<'_> {
         self,
         leaf: &CredentialState,
         ca: &AuthorityState,
-        profile: &Profile,
+        (profile, facts): (&Profile, &Facts),
     ) -> bool {
+        // Components must still be able to read their keys.
+        let is_of_component = |rights: &Rights| {
+            let users = facts.iter().filter(|(key, _)| key.starts_with(USER));
+            let mut users = users.flat_map(|(_, values)| values);
+            leaf.kubeconfig.is_none()
+                && matches!(rights, Rights::User { uid, .. } if users.any(|user| user.value == uid.to_string()))
+        };
         let is_open = |(_, key): (&Path, &Path)| {
-            self.of(key).is_some_and(|rights| {
+            let rights = self.of(key).filter(|rights| !is_of_component(rights));
+            rights.is_some_and(|rights| {
                 rights.are_of_user() || rights != Rights::Own && profile.admin.contains(&leaf.id)
             })
         };

@@ -329,10 +329,14 @@ fn vouched(
     let authority = inventory.authority(&credential.signer);
     let key = authority.and_then(|authority| authority.key.present());
     // Everybody can have the certificate of somebody else, but not its key.
-    let is_signed = key
-        .is_none_or(|key| credential.is_signed_by(key.public) && credential.pairs() == Some(true));
+    let is_signed = key.is_none_or(|key| {
+        credential.anchor == Some(key.public) && credential.pairs() == Some(true)
+    });
     // A flawed certificate gets the layout's usages, so a mere server can become a login, and a client a server.
     let is_sound = is_sound(credential, inventory);
+    let usages = &old.extended_usages;
+    let is_client = !usages.is_empty() && !usages.iter().any(|usage| usage == "serverAuth");
+    let becomes_server = !is_sound && is_client && !credential.wanted.is_empty();
     let fits = source::is_subject(&old.subject, &credential.id, profile, &inventory.facts);
     // The layout has no subject for a certificate that only a flag names, and that of a mere server logs nobody in.
     let is_server = profile
@@ -344,7 +348,8 @@ fn vouched(
     // Where there is no administrator's credential, the names of other servers are worth something.
     let is_limited = inventory.scope == Scope::Files && profile.admin.is_empty()
         || authority.is_some_and(|ca| ca.is_shared(inventory));
-    let is_renewal = is_signed && (is_sound || key.is_none());
+    let is_renewal =
+        is_signed && key.is_none_or(|key| credential.is_signed_by(key.public) && !becomes_server);
     if old.is_ca || credential.may_be_planted || is_limited && !is_renewal {
         Vouched::Nothing
     } else if is_signed || fits || is_server {

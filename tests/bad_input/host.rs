@@ -476,6 +476,17 @@ fn the_owner_of_a_directory_does_not_get_a_key_of_roots_in_it() {
 }
 
 #[test]
+fn a_component_with_the_number_of_a_user_keeps_its_key_file() {
+    let node = Node::real("p256", "fresh");
+    let script = r"cd etc/kubernetes; sed -i 's/^  securityContext:/&\n    runAsUser: 1001/' manifests/etcd.yaml
+        chown 1001:1002 pki/etcd/server.*; chmod 640 pki/etcd/server.key; : >pki/etcd/server.crt";
+    other("sh", &["-ec", script], &node.root).exits(0);
+    node.run(&["run", "--yes"]).exits(0);
+    let words = ["-c", "%u:%g %a", "etc/kubernetes/pki/etcd/server.key"];
+    assert_eq!(other("stat", &words, &node.root).stdout, "1001:1002 640\n");
+}
+
+#[test]
 fn refresh_gives_nothing_for_a_forgery_that_a_run_has_recorded() {
     let node = Node::real("p256", "expired");
     let attack = r#"echo jane:x:1000:1000::/home/jane:/bin/sh >etc/passwd
@@ -493,7 +504,9 @@ fn refresh_gives_nothing_for_a_forgery_that_a_run_has_recorded() {
 #[test]
 fn a_lost_ca_is_not_taken_from_the_kubeconfig_of_another_account() {
     let node = Node::real("p256", "fresh");
-    let script = "cd etc/kubernetes; chown 997 scheduler.conf; rm pki/ca.crt kubelet.conf controller-manager.conf";
+    let script = "cd etc/kubernetes; chown 997 scheduler.conf; rm pki/ca.crt kubelet.conf
+        chgrp 997 controller-manager.conf; chmod 660 controller-manager.conf
+        sed -i 's/client-certificate-data: .*/client-certificate-data: eA==/' controller-manager.conf";
     other("sh", &["-ec", script], &node.root).exits(0);
     node.run(&["inspect"])
         .prints("take it out of /etc/kubernetes/admin.conf");

@@ -523,8 +523,10 @@ fn certificate_source(authority: &AuthorityState, inventory: &Inventory) -> Reme
         let embedded = kubeconfig.ca.present()?;
         let is_right = embedded.iter().all(|cert| cert.flaw_as_issuer().is_none());
         // Another account could have added a CA of its own.
-        let owner = inventory.version(&kubeconfig.path)?.meta.uid;
+        let meta = &inventory.version(&kubeconfig.path)?.meta;
+        let owner = meta.uid;
         let is_roots = !leaf.may_be_planted
+            && meta.mode & 0o022 == 0
             && (owner == 0 || inventory.owner.is_some_and(|(uid, _)| uid == owner));
         (kubeconfig.ca_file.is_none() && is_right && is_roots).then_some(&kubeconfig.path)
     });

@@ -117,11 +117,13 @@ impl Disk {
     }
 
     /// In a copied tree, a file in the directory of a user belongs to that user, whatever the tree's journals and backups say: the
-    /// user may have chosen its content, and a file of root's would seem to come from root. What others cannot read, such as a key, is never given away.
+    /// user may have chosen its content, and a file of root's would seem to come from root. Root gives away nothing that others cannot read, such as a key.
     fn meta_beside(&self, entry: &DirEntry, meta: &Meta, new: &Blob) -> Result<Meta, StoreError> {
         let mut meta = meta.clone();
         let above = rustix::fs::fstat(&entry.directory).map_err(failed!(Read, entry.path))?;
-        let is_secret = matches!(new, Blob::File(_)) && meta.mode & 0o004 == 0;
+        let is_secret = matches!(new, Blob::File(_))
+            && meta.mode & 0o004 == 0
+            && rustix::process::geteuid().is_root();
         if !self.is_live && above.st_uid >= FIRST_USER && !acts_for_user() && !is_secret {
             (meta.uid, meta.gid) = (above.st_uid, above.st_gid);
         }
