@@ -898,24 +898,30 @@ fn the_store_of_all_tenants_signs_only_for_the_user_that_the_operator_names() {
         .says("--allow-subject");
 }
 
+const KONNECTIVITY: &str = "tenant-konnectivity-certificate/tls";
+
+/// Puts the certificate `c` and the key `k`, which a script makes beside the unpacked Secrets, into the Secret of konnectivity.
+fn plant_konnectivity(node: &Node, make: &str) {
+    let files = unpacked(&node.root);
+    other("sh", &["-ec", make], files.path()).exits(0);
+    let coded = |name: &str| STANDARD.encode(fs::read(files.path().join(name)).unwrap());
+    let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
+    let text = text.replace(&coded(&format!("{KONNECTIVITY}.crt")), &coded("c"));
+    node.write(
+        "secrets.yaml",
+        text.replace(&coded(&format!("{KONNECTIVITY}.key")), &coded("k")),
+    );
+}
+
 /// Kubernetes refuses what an intermediate CA signs beyond its limits or after its end, but the signature is right.
 #[test]
 fn the_holder_of_an_intermediate_ca_gets_nothing_repeated_by_the_ca_above() {
     let node = exported("kamaji", "expired");
-    let files = unpacked(&node.root);
     let make = "new() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 \"$@\"; }
         new -keyout sub.key -out sub.crt -subj /CN=team -CA tenant-ca/ca.crt -CAkey tenant-ca/ca.key
         new -keyout k -out c -subj /O=system:masters/CN=chosen -CA sub.crt -CAkey sub.key \\
             -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=clientAuth,serverAuth; cat sub.crt >>c";
-    other("sh", &["-ec", make], files.path()).exits(0);
-    let coded = |name: &str| STANDARD.encode(fs::read(files.path().join(name)).unwrap());
-    let own = "tenant-konnectivity-certificate/tls";
-    let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
-    let text = text.replace(&coded(&format!("{own}.crt")), &coded("c"));
-    node.write(
-        "secrets.yaml",
-        text.replace(&coded(&format!("{own}.key")), &coded("k")),
-    );
+    plant_konnectivity(&node, make);
     node.run(&["run", "--all", "--yes"])
         .exits(5)
         .says("would get new rights");
@@ -925,18 +931,9 @@ fn the_holder_of_an_intermediate_ca_gets_nothing_repeated_by_the_ca_above() {
 #[test]
 fn a_certificate_that_the_ca_did_not_sign_chooses_no_names_in_a_secret() {
     let node = exported("kamaji", "expired");
-    let files = unpacked(&node.root);
     let make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout k -out c -subj /O=system:masters/CN=system:konnectivity-server \
         -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=clientAuth,serverAuth -addext subjectAltName=DNS:chosen";
-    other("sh", &["-ec", make], files.path()).exits(0);
-    let coded = |name: &str| STANDARD.encode(fs::read(files.path().join(name)).unwrap());
-    let own = "tenant-konnectivity-certificate/tls";
-    let text = String::from_utf8(node.read("secrets.yaml")).unwrap();
-    let text = text.replace(&coded(&format!("{own}.crt")), &coded("c"));
-    node.write(
-        "secrets.yaml",
-        text.replace(&coded(&format!("{own}.key")), &coded("k")),
-    );
+    plant_konnectivity(&node, make);
     node.run(&["run", "--yes"])
         .exits(5)
         .says("would get new rights");
@@ -945,7 +942,13 @@ fn a_certificate_that_the_ca_did_not_sign_chooses_no_names_in_a_secret() {
         .prints("loses names");
     node.run(&[&only[..], &["--yes"]].concat()).exits(0);
     let after = unpacked(&node.root);
-    let words = ["x509", "-noout", "-text", "-in", &format!("{own}.crt")];
+    let words = [
+        "x509",
+        "-noout",
+        "-text",
+        "-in",
+        &format!("{KONNECTIVITY}.crt"),
+    ];
     let cert = other("openssl", &words, after.path()).exits(0).stdout;
     assert!(!cert.contains("chosen"), "{cert}");
 }
