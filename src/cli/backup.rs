@@ -230,16 +230,16 @@ fn accepted(
     let approval = config::approval(approval, archive)?;
     let is_own = |digest| restore::is_own(target, digest);
     let origin = origin::accept((Kind::Backup, Path::new(path)), &bytes, &approval, is_own)?;
-    if approval.typed.is_none()
-        && restore::is_earlier_copy(target, Path::new(path), Digest::of(&bytes))?
+    let plain = secret::decrypted(context, archive, bytes.clone(), identity, passphrase_file)?;
+    let backup = Backup::unpack(&plain).map_err(RescueError::Backup)?;
+    let (digest, made) = (Digest::of(&bytes), backup.manifest.at);
+    if approval.typed.is_none() && restore::is_earlier_copy(target, Path::new(path), digest, made)?
     {
         return Err(needs_digest(
             archive,
             "is not the last copy that this node wrote",
         ));
     }
-    let plain = secret::decrypted(context, archive, bytes.clone(), identity, passphrase_file)?;
-    let backup = Backup::unpack(&plain).map_err(RescueError::Backup)?;
     refuse_keys_of_other_node(target, (archive, &bytes), &backup, &approval)?;
     Ok((backup, origin))
 }

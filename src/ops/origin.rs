@@ -115,25 +115,27 @@ pub fn record_newest(target: &Target, kind: Kind, digest: Digest) {
 pub fn unrecorded(target: &Target, kind: Kind, digest: Digest) -> Option<String> {
     let noun = kind.noun();
     let is_last = || {
-        Ok::<_, StoreError>(is_recorded(target, digest)? && !is_superseded(target, kind, digest)?)
+        Ok::<_, StoreError>(
+            is_recorded(target, digest)? && is_newest(target, kind, digest)? != Some(false),
+        )
     };
     (!is_last().unwrap_or(false)).then(|| {
         format!("this node cannot record the {noun} as its last one, and may take an earlier one for it; use it only with --sha256 {digest}")
     })
 }
 
-/// Whether [`record_newest`] last recorded another digest.
-pub fn is_superseded(target: &Target, kind: Kind, digest: Digest) -> Result<bool, StoreError> {
+/// Whether [`record_newest`] last recorded this digest; `None` if it has recorded none.
+pub fn is_newest(target: &Target, kind: Kind, digest: Digest) -> Result<Option<bool>, StoreError> {
     if !target
         .state
         .names(&digests(target))?
         .contains(&kind.newest())
     {
-        return Ok(false);
+        return Ok(None);
     }
     let directory = target.state.run_dir(&digests(target), false)?;
     let newest = directory.read_within(&kind.newest(), 100)?;
-    Ok(newest.is_some_and(|newest| *newest != *digest.to_string().as_bytes()))
+    Ok(newest.map(|newest| *newest == *digest.to_string().as_bytes()))
 }
 
 /// Refuses a plan if this node has made another one since, unless the operator typed its digest: somebody could put an earlier plan, which
@@ -144,7 +146,7 @@ pub fn refuse_earlier_plan(
     content: &[u8],
     typed: Option<Digest>,
 ) -> Result<(), RescueError> {
-    if typed.is_some() || !is_superseded(target, Kind::Plan, Digest::of(content))? {
+    if typed.is_some() || is_newest(target, Kind::Plan, Digest::of(content))? != Some(false) {
         return Ok(());
     }
     // Without the digest: the operator must have it from elsewhere.

@@ -373,9 +373,15 @@ pub fn undone_rotation(
         .or(rotated))
 }
 
-/// Whether a backup from outside of the state directory is another one than the last copy that this node wrote. Whoever changes a stick
-/// could so bring back any key, token or flag that the operator has withdrawn since.
-pub fn is_earlier_copy(target: &Target, path: &Path, digest: Digest) -> Result<bool, StoreError> {
+/// Whether a backup from outside of the state directory is another one than the last copy that this node wrote or, without such a copy, was
+/// `made` before the last one of `backup create`. Whoever changes a stick could so bring back any key, token or flag that the operator has
+/// withdrawn since.
+pub fn is_earlier_copy(
+    target: &Target,
+    path: &Path,
+    digest: Digest,
+    made: Utc,
+) -> Result<bool, StoreError> {
     let state = &target.look.state_dir;
     let state = target
         .state
@@ -385,7 +391,17 @@ pub fn is_earlier_copy(target: &Target, path: &Path, digest: Digest) -> Result<b
     let is_kept = path.starts_with(&state)
         && !path.components().any(|part| part == Component::ParentDir)
         && medium(path)? == medium(&state)?;
-    Ok(!is_kept && origin::is_superseded(target, Kind::Backup, digest)?)
+    if is_kept {
+        return Ok(false);
+    }
+    if let Some(is_last) = origin::is_newest(target, Kind::Backup, digest)? {
+        return Ok(!is_last);
+    }
+    let names = target.state.names(&backups_dir(target))?;
+    let mut times = names
+        .iter()
+        .filter_map(|name| run_dir::begun(name.strip_prefix("backup-")?));
+    Ok(times.any(|time| time > made))
 }
 
 /// The id of what got a new key or other trusted keys by a plan. The node itself may have lost all files with that id.
