@@ -81,6 +81,23 @@ impl Facts {
             .filter(|(_, flag, fact)| is_input(flag, &fact.value))
     }
 
+    /// The flags that name the certificates and keys with which the controller manager signs, and the paths.
+    pub fn signing_files(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.iter().filter_map(|(key, values)| {
+            let flag = key.strip_prefix("flag:kube-controller-manager:")?;
+            let signs = flag.starts_with("cluster-signing-") && flag.ends_with("-file");
+            Some((flag, values.first().filter(|_| signs)?.value.as_str()))
+        })
+    }
+
+    /// The user as which a component runs, if its unit or manifest names one.
+    pub fn user_of(&self, component: &str) -> Option<u32> {
+        self.first(&format!("{USER}{component}"))?
+            .value
+            .parse()
+            .ok()
+    }
+
     /// Keeps only those flags that name a file which a component reads. Any other can hold a password.
     pub fn keep_flags_of_files(&mut self) {
         self.0.retain(|key, values| {

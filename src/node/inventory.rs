@@ -230,7 +230,7 @@ pub struct CredentialState {
     /// Another account can change the file, and neither the CA's signature nor the key shows that the certificate is its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_be_planted: bool,
-    /// The same holds for the file of the key: that account may have chosen its content, owner and mode.
+    /// An account that has no claim to the key may have chosen the content, owner and mode of its file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub key_may_be_planted: bool,
     /// It is a certificate of etcd's CA, and another account can change its file.
@@ -311,6 +311,20 @@ pub struct KubeconfigState {
     pub ca: Observed<Vec<Cert>>,
     /// The file of the CA certificates, if the kubeconfig names one.
     pub ca_file: Option<PathBuf>,
+    /// Another account than root can change or exchange the kubeconfig.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_changeable: bool,
+}
+
+/// The key of a CA that a component needs in order to start, and that is damaged or written in a form that Go does not read.
+#[derive(Debug)]
+pub struct UnreadKey<'a> {
+    pub ca: &'a AuthorityState,
+    /// Says the file, the cause and the component.
+    pub text: String,
+    pub hint: &'static str,
+    /// Otherwise Kubernetes may read it: a file that is closed to this user, or a key of another algorithm.
+    pub is_certain: bool,
 }
 
 /// A key pair without a certificate.
@@ -605,6 +619,36 @@ impl Inventory {
         self.credentials
             .iter()
             .find(|credential| credential.id == id)
+    }
+
+    /// The keys of CAs that flags name and that cannot be read. Other keys of CAs may be kept in any form.
+    pub fn unread_keys(&self) -> impl Iterator<Item = UnreadKey<'_>> {
+        self.authorities.iter().filter_map(|ca| {
+            let (why, hint) = match (&ca.key, &ca.key_flaw) {
+                (Observed::Unknown(why), _) => (
+                    why,
+                    "correct the flag, or restore the file: rescue-kit backup list",
+                ),
+                (_, Some(why)) => (
+                    why,
+                    "in an editor, correct its BEGIN and END lines, and leave only base64 between them",
+                ),
+                _ => return None,
+            };
+            let mut inputs = self.facts.inputs();
+            let (component, flag, fact) =
+                inputs.find(|(.., fact)| Path::new(&fact.value) == ca.key_path)?;
+            Some(UnreadKey {
+                ca,
+                text: format!(
+                    "{} {why}, so {component} cannot start with its flag --{flag}",
+                    fact.value
+                ),
+                hint,
+                is_certain: self.version(&ca.key_path).is_some()
+                    && ca.cert().is_some_and(|cert| cert.key.can_be_made()),
+            })
+        })
     }
 
     /// All credentials in the same file as this one, itself included.

@@ -14,6 +14,8 @@ pub use live::Depth;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use zeroize::Zeroizing;
+
 use crate::host::fs::StoreError;
 use crate::host::fs::disk::Disk;
 use crate::host::systemd;
@@ -160,26 +162,13 @@ pub fn observe(
     let id = identity(&reader, &facts, &authorities)?;
     let search = || found::search(&reader, profile, &reader.paths());
     let found = look.search.then(search).transpose()?.unwrap_or_default();
-    for credential in &mut credentials {
-        (
-            credential.signed,
-            credential.anchor,
-            credential.intermediates,
-        ) = signed(credential, &credential.signer, &authorities);
-        if let Some(ca) = authorities.iter().find(|ca| ca.id == credential.signer) {
-            let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
-            credential.may_be_planted =
-                writers.may_be_planted(credential, ca, key_owner, (profile, &facts));
-            credential.key_may_be_planted =
-                writers.may_have_planted_key(credential, ca, (profile, &facts));
-            credential.is_changeable =
-                ETCD_CAS.iter().any(|id| ca.is(id)) && !writers.is_roots(credential);
-            let chosen = writers.chosen(credential, ca, &reader, profile);
-            credential.chosen = chosen.or_else(|| {
-                writers.borrowed(credential, ca, key_owner, (profile, &facts, &authorities))
-            });
-        }
-    }
+    judge_writers(
+        &mut credentials,
+        &authorities,
+        (&reader, writers),
+        profile,
+        &facts,
+    );
     let name = facts.first("fact:node-name").cloned();
     let known = reader.paths();
     let changeable = writers.changeable(&reader, &known, &facts);
@@ -218,6 +207,37 @@ pub fn observe(
         inventory.live = Some(live::look(disk, profile, &inventory, look.depth));
     }
     Ok(inventory)
+}
+
+/// Finds who signed each credential, and what of it another account may have chosen.
+fn judge_writers(
+    credentials: &mut [CredentialState],
+    authorities: &[AuthorityState],
+    (reader, writers): (&Reader, Writers),
+    profile: &Profile,
+    facts: &Facts,
+) {
+    let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for leaf in credentials.iter() {
+        let ids = groups.entry(leaf.group().to_owned()).or_default();
+        ids.push(leaf.id.clone());
+    }
+    for leaf in credentials {
+        (leaf.signed, leaf.anchor, leaf.intermediates) = signed(leaf, &leaf.signer, authorities);
+        let Some(ca) = authorities.iter().find(|ca| ca.id == leaf.signer) else {
+            continue;
+        };
+        let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
+        let (ids, known) = (&groups[leaf.group()], (profile, facts, authorities));
+        leaf.may_be_planted = writers.may_be_planted(leaf, ca, key_owner, (profile, facts));
+        leaf.key_may_be_planted = writers.may_have_planted_key((leaf, ids), ca, known);
+        leaf.is_changeable = ETCD_CAS.iter().any(|id| ca.is(id)) && !writers.is_roots(leaf);
+        let chosen = writers.chosen(leaf, ca, reader, profile);
+        leaf.chosen = chosen.or_else(|| writers.borrowed(leaf, ca, key_owner, known));
+        if let Some(kubeconfig) = &mut leaf.kubeconfig {
+            kubeconfig.is_changeable = writers.has_other(&kubeconfig.path);
+        }
+    }
 }
 
 /// Whether somebody else than the administrator can change a file. A management cluster can give the right to change a single Secret.
@@ -298,7 +318,21 @@ fn authorities(
 /// Why a component could not sign with the key of a CA that rescue-kit can read.
 fn flaw_of_key(text: &[u8]) -> Option<&'static str> {
     let key = PrivateKey::from_pem(text).ok()?;
-    flaw_of_label(&key, text).or_else(|| (!pem::is_read_by_go(text)).then_some(FORM))
+    // Go skips whatever stands before and behind the key.
+    let is_mark = |line: &&[u8]| {
+        let line = String::from_utf8_lossy(line);
+        line.contains("PRIVATE KEY-----") && !line.trim_start().starts_with('#')
+    };
+    let lines: Vec<&[u8]> = text.split_inclusive(|byte| *byte == b'\n').collect();
+    let own = match (
+        lines.iter().position(is_mark),
+        lines.iter().rposition(is_mark),
+    ) {
+        (Some(first), Some(last)) => &lines[first..=last],
+        _ => &lines,
+    };
+    let own = Zeroizing::new(own.concat());
+    flaw_of_label(&key, text).or_else(|| (!pem::is_read_by_go(&own)).then_some(FORM))
 }
 
 /// Finds further copies of the CA certificates in the files that flags, kubeconfigs and the profile name.
@@ -723,6 +757,7 @@ fn kubeconfig_state(
         user: kubeconfig.user.clone(),
         ca,
         ca_file,
+        is_changeable: false,
     })
 }
 

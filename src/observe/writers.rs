@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 
 use crate::host::fs::rights::NOBODY;
 use crate::host::fs::{Disk, Rights};
-use crate::node::facts::{Facts, USER};
+use crate::node::facts::Facts;
 use crate::node::inventory::{AuthorityState, Chosen, CredentialState};
 use crate::node::profile::{Profile, source};
 use crate::observe::reader::Reader;
@@ -143,27 +143,41 @@ impl Writers<'_> {
         }
     }
 
-    /// Whether a user may have put any file in the place of a key, also one of root's. For an administrator's key, every account counts.
+    /// Whether an account that has no claim to a key may have put any file in its place, and so chosen the owner of the next one. `ids` are
+    /// the credentials in that file.
     pub(super) fn may_have_planted_key(
         self,
-        leaf: &CredentialState,
+        (leaf, ids): (&CredentialState, &[String]),
         ca: &AuthorityState,
-        (profile, facts): (&Profile, &Facts),
+        (profile, facts, all): (&Profile, &Facts, &[AuthorityState]),
     ) -> bool {
-        // Components must still be able to read their keys.
-        let is_of_component = |rights: &Rights| {
-            let users = facts.iter().filter(|(key, _)| key.starts_with(USER));
-            let mut users = users.flat_map(|(_, values)| values);
-            leaf.kubeconfig.is_none()
-                && matches!(rights, Rights::User { uid, .. } if users.any(|user| user.value == uid.to_string()))
+        // The holder of an intermediate CA can sign what Kubernetes refuses.
+        if self.disk.has_secrets() || is_proved(leaf, ca) && leaf.intermediates.is_empty() {
+            return false;
+        }
+        let key = leaf.placement.key_path();
+        let Some(rights @ Rights::User { uid, .. }) = self.of(key) else {
+            return false;
         };
-        let is_open = |(_, key): (&Path, &Path)| {
-            let rights = self.of(key).filter(|rights| !is_of_component(rights));
-            rights.is_some_and(|rights| {
-                rights.are_of_user() || rights != Rights::Own && profile.admin.contains(&leaf.id)
-            })
-        };
-        !self.disk.has_secrets() && !is_proved(leaf, ca) && leaf.files().is_some_and(is_open)
+        let components = profile.consumer.iter();
+        let mut its_own = components.filter(|one| facts.user_of(&one.id) == Some(uid));
+        let is_user = rights.are_of_user() && its_own.clone().next().is_none();
+        if its_own.any(|one| ids.iter().any(|id| one.uses.contains_key(id))) {
+            return false;
+        }
+        // Installers give etcd's account the directory of its CA, with the keys of its clients.
+        let keeps_etcd = || ca.signs_only_for_etcd(all) && self.decides(key, &ca.cert_path);
+        is_user
+            || ids.iter().any(|id| profile.admin.contains(id))
+            || self.has_other_directory(key) && !keeps_etcd()
+    }
+
+    /// Whether another account than root can exchange a file. If none can, root has chosen its owner.
+    fn has_other_directory(self, file: &Path) -> bool {
+        let real = self.disk.real_path(file).unwrap_or_default();
+        let files = [Some(file), real.as_deref()].into_iter().flatten();
+        let mut directories = files.filter_map(Path::parent);
+        directories.any(|one| !matches!(self.disk.rights_to_add(one, self.owner), Ok(Rights::Own)))
     }
 
     /// Whether such an account may have put there what the CA signed for somebody else.

@@ -23,7 +23,6 @@ use serde::{Deserialize, Serialize};
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::finding::{self, Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
-use crate::node::facts::USER;
 use crate::node::inventory::{
     AuthorityState, CredentialState, Inventory, KeyChange, Node, Placement, Scope,
 };
@@ -34,7 +33,7 @@ use crate::pki::cert::Cert;
 use crate::pki::cert_template::Template;
 use crate::pki::digest::Digest;
 use crate::pki::key::KeyAlgorithm;
-use crate::pki::name::quoted;
+use crate::pki::name::{quoted, quoted_path};
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 use crate::plan::step::{Phase, StepId};
@@ -404,7 +403,9 @@ pub fn reasons(
         let end = |chain: &Vec<Cert>| chain.iter().map(|cert| cert.not_after).min();
         let is_new = given.chain.first().map(|cert| &cert.der) != credential.cert().map(|c| &c.der)
             || end(&given.chain) > credential.chain.present().and_then(end);
-        return Vec::from_iter(is_new.then(|| "was issued elsewhere".to_owned()));
+        let issued = is_new.then(|| "was issued elsewhere".to_owned());
+        let taken = taken_key(credential, inventory).filter(|_| is_new && given.key.is_some());
+        return issued.into_iter().chain(taken).collect();
     }
     let mut reasons = match &policy.rotation {
         Some(rotation) if rotation.reissues(credential, inventory) => {
@@ -416,8 +417,23 @@ pub fn reasons(
     };
     if !reasons.is_empty() {
         reasons.extend(recipe::lost_names(credential, inventory, policy));
+        reasons.extend(taken_key(credential, inventory));
     }
     reasons
+}
+
+/// Says that the file of a key does not keep its owner and mode.
+fn taken_key(credential: &CredentialState, inventory: &Inventory) -> Option<String> {
+    let path = credential.placement.key_path();
+    let is_taken = credential.key_may_be_planted
+        && inventory.version(path).is_some()
+        && !inventory.signs_tokens(credential);
+    is_taken.then(|| {
+        format!(
+            "gets a new key with the layout's owner and mode, because another account may have exchanged {}",
+            quoted_path(path)
+        )
+    })
 }
 
 fn reasons_to_renew(
@@ -563,14 +579,7 @@ fn may_sign(uid: u32, inventory: &Inventory) -> bool {
 fn signing_users(inventory: &Inventory) -> impl Iterator<Item = u32> {
     ["kube-apiserver", "kube-controller-manager"]
         .into_iter()
-        .filter_map(|component| {
-            inventory
-                .facts
-                .first(&format!("{USER}{component}"))?
-                .value
-                .parse()
-                .ok()
-        })
+        .filter_map(|component| inventory.facts.user_of(component))
 }
 
 /// Whether a file keeps its mode and owner, or gets those of a new one.
@@ -593,7 +602,7 @@ fn meta_plan(
             .is_some_and(|old| old.key.present().is_none());
     let is_unproved_key = parts
         .iter()
-        .any(|(slot, _)| matches!(slot, Slot::Key | Slot::Pem))
+        .any(|(slot, _)| matches!(slot, Slot::Key | Slot::ClientKey | Slot::Pem))
         && inventory
             .credential(credential)
             .is_some_and(|old| old.key_may_be_planted);

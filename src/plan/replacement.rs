@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use crate::node::facts::USER;
 use crate::node::inventory::{CredentialState, Inventory, Placement};
 use crate::node::location::{Observed, Place};
 use crate::node::profile::Profile;
@@ -165,16 +164,8 @@ impl Issued<'_> {
             let mut sharing = self.inventory.sharing(self.credential);
             sharing.any(|one| consumer.uses.contains_key(&one.id))
         });
-        let users = readers.filter_map(|consumer| {
-            let user = self
-                .inventory
-                .facts
-                .first(&format!("{USER}{}", consumer.id))?;
-            user.value
-                .parse()
-                .ok()
-                .filter(|uid| ![0, u32::MAX].contains(uid))
-        });
+        let users = readers.filter_map(|consumer| self.inventory.facts.user_of(&consumer.id));
+        let users = users.filter(|uid| ![0, u32::MAX].contains(uid));
         let users: BTreeSet<u32> = users.collect();
         match (self.inventory.owner, users.first()) {
             (Some((0, gid)), Some(uid)) if users.len() == 1 => Some((*uid, gid)),

@@ -535,7 +535,8 @@ fn issue(stage: &Stage, now: Utc) -> String {
         // Not by the reasons, which are mere text in a plan's file.
         let verb = match &recipe.origin {
             Origin::Old(old) if old.sans.contains(&name.san) => "keeps",
-            _ => "adds",
+            Origin::Old(_) => "adds",
+            Origin::New(_) => "gets",
         };
         let line = format!("{}: {}", name.san, printable(&name.why));
         let label = format!("{:28} {verb}", "");

@@ -119,16 +119,19 @@ fn inputs(access: &Access) -> Vec<Check> {
 /// Checks the signer's certificate file: if it contains two certificates, the controller manager exits as soon as it gets its
 /// lease (kubernetes/kubernetes, `pkg/controller/certificates/signer/ca_provider.go`).
 fn single_signer(access: &Access) -> Option<Check> {
-    let flag = "flag:kube-controller-manager:cluster-signing-cert-file";
-    let path = &access.inventory.facts.first(flag)?.value;
-    let why = match access.certs(Path::new(path)) {
+    let files = access.inventory.facts.signing_files();
+    let mut files = files
+        .filter(|(flag, _)| flag.ends_with("-cert-file"))
+        .peekable();
+    files.peek()?;
+    let why = files.find_map(|(_, path)| match access.certs(Path::new(path)) {
         Ok(certs) if certs.len() == 1 => None,
         Ok(certs) => Some(format!(
             "{path} contains {} certificates, but must contain only one",
             certs.len()
         )),
         Err(why) => Some(format!("{path}: {why}")),
-    };
+    });
     Some(Check::new(
         CheckKind::ColdStart,
         "signer of kube-controller-manager",

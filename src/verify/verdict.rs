@@ -12,7 +12,6 @@ use crate::diagnose::remedy::Remedy;
 use crate::node::facts::UNUSABLE;
 use crate::node::inventory::{AuthorityState, Inventory, Scope};
 use crate::node::live_state::{Check, CheckKind, Obstacle, ObstacleKind, Outcome};
-use crate::node::location::Observed;
 use crate::node::profile::Profile;
 use crate::plan::Plan;
 use crate::plan::step::Slot;
@@ -240,34 +239,18 @@ impl Judge<'_> {
         })
     }
 
-    /// The keys of CAs that cannot be read although a component needs them to start. Other keys of CAs may be kept in any form.
+    /// The keys of CAs that cannot be read although a component needs them to start.
     fn keys_of_cas(&self) -> impl Iterator<Item = Reason> {
-        self.inventory.authorities.iter().filter_map(|ca| {
-            let (why, remedy) = match (&ca.key, &ca.key_flaw) {
-                (Observed::Unknown(why), _) => (
-                    why,
-                    "correct the flag, or restore the file: rescue-kit backup list",
-                ),
-                (_, Some(why)) => (
-                    why,
-                    "correct its BEGIN and END lines in an editor before that component starts again",
-                ),
-                _ => return None,
-            };
-            let mut inputs = self.inventory.facts.inputs();
-            let (component, flag, fact) =
-                inputs.find(|(.., fact)| Path::new(&fact.value) == ca.key_path)?;
-            // Kubernetes may read a file that is closed to this user, or a key of another algorithm.
-            let is_damaged = self.inventory.version(&ca.key_path).is_some()
-                && ca.cert().is_some_and(|cert| cert.key.can_be_made());
+        self.inventory.unread_keys().map(|key| Reason {
             // A component that runs has read the key before it was damaged.
-            let is_fatal = is_damaged && self.inventory.live.is_none();
-            Some(Reason {
-                concern: if is_fatal { Concern::Node } else { Concern::Other },
-                subject: ca.id.clone(),
-                text: format!("--{flag} of {component} names {}, which {why}", fact.value),
-                remedy: remedy.into(),
-            })
+            concern: if key.is_certain && self.inventory.live.is_none() {
+                Concern::Node
+            } else {
+                Concern::Other
+            },
+            subject: key.ca.id.clone(),
+            text: key.text,
+            remedy: key.hint.into(),
         })
     }
 

@@ -463,6 +463,7 @@ fn the_owner_of_a_directory_does_not_get_a_key_of_roots_in_it() {
         ),
         (second_ca, "new"),
         (by_flag, "new"),
+        (&format!("{by_flag}; chown -R 997:997 home/jane"), "new"),
     ] {
         let node = Node::real("p256", "expired");
         let script = format!("{HOOK}{IN_HOME}{attack}");
@@ -472,6 +473,58 @@ fn the_owner_of_a_directory_does_not_get_a_key_of_roots_in_it() {
         assert_ne!(node.read("/home/jane/key"), before, "{attack}");
         let owner = other("stat", &["-c", "%u %a", "home/jane/key"], &node.root);
         assert_eq!(owner.stdout, "0 600\n", "{attack}");
+    }
+}
+
+#[test]
+fn the_owner_of_a_directory_does_not_get_the_key_of_a_kubeconfig_in_it() {
+    for (file, account) in [("admin.conf", 1000), ("scheduler.conf", 997)] {
+        let node = Node::real("p256", "expired");
+        let script = format!(
+            r#"{HOOK}openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=x -addext basicConstraints=CA:FALSE -keyout k -out c
+            sed "s,\(client-certificate-data:\).*,\1 $(base64 -w0 c),; s,\(client-key-data:\).*,\1 $(base64 -w0 k)," etc/kubernetes/{file} >home/jane/config
+            ln -sf /home/jane/config etc/kubernetes/{file}; chown -R {account} home/jane; chmod 600 home/jane/config"#
+        );
+        other("sh", &["-ec", &script], &node.root).exits(0);
+        node.run(&["plan"])
+            .prints("because another account may have exchanged");
+        node.run(&["run", "--yes"]).exits(0);
+        let owner = other("stat", &["-c", "%u %a", "home/jane/config"], &node.root);
+        assert_eq!(owner.stdout, "0 600\n", "{file}");
+    }
+}
+
+#[test]
+fn the_holder_of_an_intermediate_ca_does_not_get_a_key_that_root_has_requested() {
+    let node = Node::real("p256", "fresh");
+    let script = r#"mv $pki/ca.key .
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=team -CA $pki/ca.crt -CAkey ca.key -addext extendedKeyUsage=serverAuth -keyout i.key -out i.crt
+        forge -subj /O=kubeadm:cluster-admins/CN=kubernetes-admin -CA i.crt -CAkey i.key -addext extendedKeyUsage=clientAuth
+        cat i.crt >>home/jane/certificate
+        "$0" --root . csr generate --all --only admin.conf --out ../requests
+        "$0" csr sign ../requests --profile kubeadm --ca-cert $pki/ca.crt --ca-key ca.key --yes
+        "$0" --root . csr install ../requests --yes"#;
+    let script = format!("{HOOK}{IN_HOME}{script}");
+    other("sh", &["-ec", &script, crate::harness::BINARY], &node.root).exits(0);
+    let owner = other("stat", &["-c", "%u %a", "home/jane/key"], &node.root);
+    assert_eq!(owner.stdout, "0 600\n");
+}
+
+#[test]
+fn an_account_keeps_a_key_that_root_gave_to_it() {
+    for (given, key) in [
+        ("apiserver-kubelet-client.*", "apiserver-kubelet-client"),
+        ("etcd", "etcd/healthcheck-client"),
+    ] {
+        let node = Node::real("p256", "fresh");
+        let script = format!("cd etc/kubernetes/pki; chown -R 997:997 {given}; : >{key}.crt");
+        other("sh", &["-ec", &script], &node.root).exits(0);
+        node.run(&["run", "--yes"]).exits(0);
+        let key = format!("etc/kubernetes/pki/{key}.key");
+        assert_eq!(
+            other("stat", &["-c", "%u", &key], &node.root).stdout,
+            "997\n"
+        );
     }
 }
 

@@ -714,6 +714,16 @@ fn an_earlier_copy_is_restored_only_with_its_digest() {
 }
 
 #[test]
+fn an_earlier_backup_that_was_carried_by_hand_is_restored_only_with_its_digest() {
+    let script = r#"kept=root/var/lib/rescue-kit/backups; rk backup create; old=$stick/$(ls $kept); cp $kept/* stick
+        rk run --all --yes; rk backup restore $old --yes
+        rk backup create --now "$(date -ud tomorrow +%FT%TZ)"
+        refused 'is not the last copy' backup restore $old --yes
+        rk backup restore $old --yes --sha256 "$(sha256sum <$old | cut -c -64)""#;
+    with_stick("ext4", script);
+}
+
+#[test]
 fn a_kubeconfig_of_a_management_cluster_names_no_token_file_and_no_program() {
     let script = r#"sed 's,client-key-data: .*,tokenFile: /etc/shadow,' "$pki/../admin.conf" >home/config
         refused 'it has a tokenFile' inspect --kubeconfig home/config --tenant a
@@ -1445,8 +1455,9 @@ fn forms_that_go_does_not_read_are_found_in_kubeconfigs_and_keys_of_cas() {
             said | grep 'scheduler.conf.*has a form that Kubernetes does not read'
             rk run --key reuse --yes; rk verify
         done
+        sed 's/^/  # /' "$pki/ca.crt" | cat - "$pki/ca.key" >key; cp key "$pki/ca.key"; rk verify
         openssl pkey -in "$pki/ca.key" | sed 's/PRIVATE/RSA PRIVATE/' >key; cp key "$pki/ca.key"
-        said | grep 'cannot work with these files.*ca.key, which has a PEM label that does not fit'
+        said | grep 'cannot work with these files.*ca.key has a PEM label that does not fit'
         rk verify || status=$?; [ "$status" = 3 ]
         rk inspect | grep 'RK0021 /etc/kubernetes/pki/ca.key has a PEM label'
         rk run --all --yes"#;

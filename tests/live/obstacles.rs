@@ -122,6 +122,15 @@ fn q_a_controller_manager_that_could_not_read_its_key_again_is_not_stopped() {
     inspected.exits(3).says(text);
     refused.exits(5).says(text).says("BEGIN and END lines");
     label("EC", "RSA");
+    let key = "cd /etc/kubernetes/pki";
+    lab.shell(
+        "cp1",
+        &format!("{key}; cp -p ca.key ~; truncate -s 100 ca.key"),
+    );
+    lab.kit("cp1", &["inspect"])
+        .exits(3)
+        .says("so kube-controller-manager cannot start");
+    lab.shell("cp1", &format!("{key}; mv ~/ca.key ."));
     lab.rescue("cp1");
     lab.assert_recovered("cp1");
 }

@@ -214,8 +214,8 @@ pub fn findings(
     for authority in &inventory.authorities {
         all.extend(authority_findings(authority, inventory, renew_before));
         all.extend(bundle_finding(authority));
-        all.extend(key_form_finding(authority, inventory));
     }
+    all.extend(key_form_findings(inventory));
     for credential in &inventory.credentials {
         all.extend(credential_findings(
             credential,
@@ -489,26 +489,19 @@ fn bundle_finding(authority: &AuthorityState) -> Option<Finding> {
     ))
 }
 
-/// Reports the key of a CA that a flag names and that only rescue-kit can read. On the running node, that is an obstacle.
-fn key_form_finding(authority: &AuthorityState, inventory: &Inventory) -> Option<Finding> {
-    let why = authority
-        .key_flaw
-        .as_ref()
-        .filter(|_| inventory.live.is_none())?;
-    let mut inputs = inventory.facts.inputs();
-    let (component, ..) = inputs.find(|(.., fact)| Path::new(&fact.value) == authority.key_path)?;
-    let text = format!(
-        "{} {why}, so {component} cannot sign with it",
-        authority.key_path.display()
-    );
-    let hint = "correct its BEGIN and END lines in an editor";
-    Some(finding(
-        Code::Signer,
-        Severity::Critical,
-        &authority.id,
-        text,
-        hint,
-    ))
+/// Reports the keys of CAs that only rescue-kit can read. On the running node, they are obstacles.
+fn key_form_findings(inventory: &Inventory) -> impl Iterator<Item = Finding> {
+    let odd = inventory.unread_keys();
+    let odd = odd.filter(|key| key.ca.key_flaw.is_some() && inventory.live.is_none());
+    odd.map(|key| {
+        finding(
+            Code::Signer,
+            Severity::Critical,
+            &key.ca.id,
+            key.text,
+            key.hint,
+        )
+    })
 }
 
 /// Where the operator finds a copy of a missing CA certificate: in a kubeconfig, on another node or in a backup. The owner of its directory
@@ -523,11 +516,7 @@ fn certificate_source(authority: &AuthorityState, inventory: &Inventory) -> Reme
         let embedded = kubeconfig.ca.present()?;
         let is_right = embedded.iter().all(|cert| cert.flaw_as_issuer().is_none());
         // Another account could have added a CA of its own.
-        let meta = &inventory.version(&kubeconfig.path)?.meta;
-        let owner = meta.uid;
-        let is_roots = !leaf.may_be_planted
-            && meta.mode & 0o022 == 0
-            && (owner == 0 || inventory.owner.is_some_and(|(uid, _)| uid == owner));
+        let is_roots = !leaf.may_be_planted && !kubeconfig.is_changeable;
         (kubeconfig.ca_file.is_none() && is_right && is_roots).then_some(&kubeconfig.path)
     });
     match holder {

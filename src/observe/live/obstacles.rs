@@ -1,6 +1,6 @@
 //! Finds what would keep the node from starting again, or what new certificates do not fix, before anything is stopped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -68,44 +68,34 @@ fn push(
 /// If the signer's certificate file contains two certificates or its key is missing, the controller manager exits as soon as
 /// it gets its lease (kubernetes/kubernetes, `pkg/controller/certificates/signer/ca_provider.go`). A running one continues.
 fn signer(access: &Access, obstacles: &mut Vec<Obstacle>) {
-    let told = |flag: &str| {
-        let key = format!("flag:kube-controller-manager:cluster-signing-{flag}-file");
-        access.inventory.facts.first(&key).map(|fact| &fact.value)
+    let named = |end: &str| -> BTreeSet<&str> {
+        let files = access.inventory.facts.signing_files();
+        let files = files.filter(|(flag, _)| flag.ends_with(end));
+        files.map(|(_, path)| path).collect()
     };
-    let (path, key) = (told("cert"), told("key"));
-    if let Some(key) = key
-        && matches!(access.disk.kind(Path::new(key)), Ok(Observed::Absent))
-    {
-        let text = format!(
-            "{key} is missing: kube-controller-manager is configured to sign with it, and exits as soon as it gets its lease"
-        );
-        let hint = "where the CA's key is elsewhere by policy, take --cluster-signing-cert-file and --cluster-signing-key-file out of its manifest, as kubeadm does";
-        push(obstacles, ObstacleKind::Signer, key, text, hint);
+    for key in named("-key-file") {
+        if matches!(access.disk.kind(Path::new(key)), Ok(Observed::Absent)) {
+            let text = format!(
+                "{key} is missing: kube-controller-manager is configured to sign with it, and exits as soon as it gets its lease"
+            );
+            let hint = "where the CA's key is elsewhere by policy, take --cluster-signing-cert-file and --cluster-signing-key-file out of its manifest, as kubeadm does";
+            push(obstacles, ObstacleKind::Signer, key, text, hint);
+        }
     }
-    let mut authorities = access.inventory.authorities.iter();
-    if let Some(key) = key
-        && let Some(why) = authorities.find_map(|ca| {
-            ca.key_flaw
-                .as_ref()
-                .filter(|_| ca.key_path == Path::new(key))
-        })
-    {
-        let text = format!(
-            "{key} {why}: kube-controller-manager is configured to sign with it, and exits as soon as it gets its lease"
-        );
-        let hint = "correct its BEGIN and END lines in an editor";
-        push(obstacles, ObstacleKind::Signer, key, text, hint);
+    for key in access.inventory.unread_keys().filter(|key| key.is_certain) {
+        let path = key.ca.key_path.display().to_string();
+        push(obstacles, ObstacleKind::Signer, &path, key.text, key.hint);
     }
-    let Some(Ok(certs)) = path.map(|path| access.certs(Path::new(path))) else {
-        return;
-    };
-    if let (Some(path), true) = (path, certs.len() > 1) {
-        let text = format!(
-            "{path} holds {} certificates: kube-controller-manager signs with it, and exits as soon as it gets its lease",
-            certs.len()
-        );
-        let hint = "leave only the signing certificate in it, and put the bundle into another file";
-        push(obstacles, ObstacleKind::Signer, path, text, hint);
+    for path in named("-cert-file") {
+        let count = access.certs(Path::new(path)).map_or(0, |certs| certs.len());
+        if count > 1 {
+            let text = format!(
+                "{path} holds {count} certificates: kube-controller-manager signs with it, and exits as soon as it gets its lease"
+            );
+            let hint =
+                "leave only the signing certificate in it, and put the bundle into another file";
+            push(obstacles, ObstacleKind::Signer, path, text, hint);
+        }
     }
 }
 

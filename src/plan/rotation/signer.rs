@@ -176,14 +176,10 @@ fn flags(inventory: &Inventory) -> Vec<(String, PathBuf)> {
 
 /// The flags that name the controller manager's signing certificates and keys, and the paths.
 fn all_flags(inventory: &Inventory) -> Vec<(String, PathBuf)> {
-    let prefix = format!("flag:{SIGNER}:");
-    let named = inventory.facts.iter().filter_map(|(key, values)| {
-        let flag = key.strip_prefix(&prefix)?;
-        let signs = flag.starts_with("cluster-signing-") && flag.ends_with("-file");
-        let value = values.first().filter(|_| signs)?;
-        Some((flag.to_owned(), PathBuf::from(&value.value)))
-    });
-    named.collect()
+    let files = inventory.facts.signing_files();
+    files
+        .map(|(flag, path)| (flag.to_owned(), path.into()))
+        .collect()
 }
 
 /// The separate signing file, such as `ca-signing.crt` beside `ca.crt`.
