@@ -230,16 +230,16 @@ fn accepted(
     let approval = config::approval(approval, archive)?;
     let is_own = |digest| restore::is_own(target, digest);
     let origin = origin::accept((Kind::Backup, Path::new(path)), &bytes, &approval, is_own)?;
-    let plain = secret::decrypted(context, archive, bytes.clone(), identity, passphrase_file)?;
-    let backup = Backup::unpack(&plain).map_err(RescueError::Backup)?;
-    let (digest, made) = (Digest::of(&bytes), backup.manifest.at);
-    if approval.typed.is_none() && restore::is_earlier_copy(target, Path::new(path), digest, made)?
+    if approval.typed.is_none()
+        && restore::is_earlier_copy(target, Path::new(path), Digest::of(&bytes))?
     {
         return Err(needs_digest(
             archive,
             "is not the last copy that this node wrote",
         ));
     }
+    let plain = secret::decrypted(context, archive, bytes.clone(), identity, passphrase_file)?;
+    let backup = Backup::unpack(&plain).map_err(RescueError::Backup)?;
     refuse_keys_of_other_node(target, (archive, &bytes), &backup, &approval)?;
     Ok((backup, origin))
 }
@@ -295,7 +295,7 @@ fn refuse_former_key(archive: &Path, id: Option<String>) -> Result<(), Failure> 
 }
 
 fn needs_digest(archive: &Path, what: &str) -> Failure {
-    let hint = "if you mean that, type the digest that was printed when the backup was made: --sha256 DIGEST";
+    let hint = "if you mean that, type the digest that was printed when the backup was made, or that `backup list` shows: --sha256 DIGEST";
     Failure::new(Exit::Refused, format!("{} {what}", archive.display()), hint)
 }
 

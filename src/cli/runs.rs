@@ -10,6 +10,7 @@ use crate::cli::exit::Exit;
 use crate::cli::preview;
 use crate::cli::terminal::stdout;
 use crate::ops::csr;
+use crate::ops::restore;
 use crate::ops::runs;
 
 pub(super) fn runs(context: &Context, command: &Runs) -> Result<Exit, Failure> {
@@ -69,6 +70,11 @@ pub(super) fn runs(context: &Context, command: &Runs) -> Result<Exit, Failure> {
                     stdout(&format!(
                         "{run} keeps its keys, if any: unfinished, unreadable or of another node\n"
                     ));
+                }
+                if restore::has_created(&target)? {
+                    stdout(
+                        "the backups of `backup create` keep their keys until you delete them\n",
+                    );
                 }
             }
         },

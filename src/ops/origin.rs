@@ -92,50 +92,54 @@ pub fn record(target: &Target, digest: Digest) {
 
 /// Records that this node made a plan or a copy of a backup, and no other since.
 pub fn record_newest(target: &Target, kind: Kind, digest: Digest) {
+    // In this order, a crash or a full disk leaves a file that the node does not know, not one that seems to be earlier than the last.
+    if supersede(target, kind, digest) {
+        record(target, digest);
+    }
+}
+
+/// Records that all other files of this kind are earlier ones, and returns whether that worked.
+pub fn supersede(target: &Target, kind: Kind, digest: Digest) -> bool {
     if target.state.refuse_root_of_user().is_err() {
-        return;
+        return false;
     }
     let Ok(directory) = target.state.run_dir(&digests(target), true) else {
-        return;
+        return false;
     };
-    // In this order, a crash or a full disk leaves a file that the node does not know, not one that seems to be earlier than the last.
-    if directory
-        .write(&kind.newest(), digest.to_string().as_bytes())
-        .is_ok()
+    let written = directory.write(&kind.newest(), digest.to_string().as_bytes());
+    if written.is_err()
+        && let Ok(former) = directory.append(&kind.newest())
     {
-        record(target, digest);
-    } else if let Ok(former) = directory.append(&kind.newest()) {
         // The file before would still be taken for the last one. This needs no room.
         let emptied = former.set_len(0).and_then(|()| former.sync_all());
         emptied.unwrap_or_default();
     }
+    written.is_ok()
 }
 
 /// The warning for a file that [`record_newest`] could not record, as on a disk that is read-only.
 pub fn unrecorded(target: &Target, kind: Kind, digest: Digest) -> Option<String> {
     let noun = kind.noun();
     let is_last = || {
-        Ok::<_, StoreError>(
-            is_recorded(target, digest)? && is_newest(target, kind, digest)? != Some(false),
-        )
+        Ok::<_, StoreError>(is_recorded(target, digest)? && !is_superseded(target, kind, digest)?)
     };
     (!is_last().unwrap_or(false)).then(|| {
         format!("this node cannot record the {noun} as its last one, and may take an earlier one for it; use it only with --sha256 {digest}")
     })
 }
 
-/// Whether [`record_newest`] last recorded this digest; `None` if it has recorded none.
-pub fn is_newest(target: &Target, kind: Kind, digest: Digest) -> Result<Option<bool>, StoreError> {
+/// Whether [`record_newest`] last recorded another digest.
+pub fn is_superseded(target: &Target, kind: Kind, digest: Digest) -> Result<bool, StoreError> {
     if !target
         .state
         .names(&digests(target))?
         .contains(&kind.newest())
     {
-        return Ok(None);
+        return Ok(false);
     }
     let directory = target.state.run_dir(&digests(target), false)?;
     let newest = directory.read_within(&kind.newest(), 100)?;
-    Ok(newest.map(|newest| *newest == *digest.to_string().as_bytes()))
+    Ok(newest.is_some_and(|newest| *newest != *digest.to_string().as_bytes()))
 }
 
 /// Refuses a plan if this node has made another one since, unless the operator typed its digest: somebody could put an earlier plan, which
@@ -146,7 +150,7 @@ pub fn refuse_earlier_plan(
     content: &[u8],
     typed: Option<Digest>,
 ) -> Result<(), RescueError> {
-    if typed.is_some() || is_newest(target, Kind::Plan, Digest::of(content))? != Some(false) {
+    if typed.is_some() || !is_superseded(target, Kind::Plan, Digest::of(content))? {
         return Ok(());
     }
     // Without the digest: the operator must have it from elsewhere.

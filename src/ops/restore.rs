@@ -49,12 +49,10 @@ pub fn make_backup(
     let dir = target.state.run_dir(&backups_dir(target), true)?;
     dir.remove_interrupted("")?;
     let sha256 = Digest::of(&packed);
-    // At the same time, so that the disk syncs both at once.
-    parallel::both(
-        || dir.write(&name, &packed),
-        || origin::record(target, sha256),
-    )
-    .0?;
+    // At the same time, so that the disk syncs all at once.
+    let supersede = || origin::supersede(target, Kind::Backup, sha256);
+    let record = || parallel::both(supersede, || origin::record(target, sha256));
+    parallel::both(|| dir.write(&name, &packed), record).0?;
     let read = Backup::read(&dir, &name)?.unwrap_or_default();
     let again = Backup::unpack(&read).map_err(RescueError::Backup)?;
     again.compare(&target.disk).map_err(RescueError::Backup)?;
@@ -149,6 +147,11 @@ pub fn backups(target: &Target) -> Result<Vec<Kept>, RescueError> {
         all.extend(read_entry(&dir, run_dir::BACKUP)?);
     }
     Ok(all)
+}
+
+/// Whether the state directory has backups of `backup create`, which belong to no run.
+pub fn has_created(target: &Target) -> Result<bool, StoreError> {
+    Ok(!target.state.list(&backups_dir(target))?.is_empty())
 }
 
 /// Reads a backup at a path of this host.
@@ -373,35 +376,18 @@ pub fn undone_rotation(
         .or(rotated))
 }
 
-/// Whether a backup from outside of the state directory is another one than the last copy that this node wrote or, without such a copy, was
-/// `made` before the last one of `backup create`. Whoever changes a stick could so bring back any key, token or flag that the operator has
-/// withdrawn since.
-pub fn is_earlier_copy(
-    target: &Target,
-    path: &Path,
-    digest: Digest,
-    made: Utc,
-) -> Result<bool, StoreError> {
+/// Whether a backup from outside of the state directory is another one than the last of `backup create` and `--backup-to`. Whoever changes a
+/// stick could so bring back any key, token or flag that the operator has withdrawn since.
+pub fn is_earlier_copy(target: &Target, path: &Path, digest: Digest) -> Result<bool, StoreError> {
     let state = &target.look.state_dir;
     let state = target
         .state
         .root()
         .join(state.strip_prefix("/").unwrap_or(state));
     // A stick can be mounted below the state directory, or be named from there.
-    let is_kept = path.starts_with(&state)
-        && !path.components().any(|part| part == Component::ParentDir)
-        && medium(path)? == medium(&state)?;
-    if is_kept {
-        return Ok(false);
-    }
-    if let Some(is_last) = origin::is_newest(target, Kind::Backup, digest)? {
-        return Ok(!is_last);
-    }
-    let names = target.state.names(&backups_dir(target))?;
-    let mut times = names
-        .iter()
-        .filter_map(|name| run_dir::begun(name.strip_prefix("backup-")?));
-    Ok(times.any(|time| time > made))
+    let stays = |rest: &Path| rest.components().all(|part| part != Component::ParentDir);
+    let is_kept = path.strip_prefix(&state).is_ok_and(stays) && medium(path)? == medium(&state)?;
+    Ok(!is_kept && origin::is_superseded(target, Kind::Backup, digest)?)
 }
 
 /// The id of what got a new key or other trusted keys by a plan. The node itself may have lost all files with that id.
