@@ -343,6 +343,56 @@ fn an_intermediate_ca_replaces_the_old_ca() {
 }
 
 #[test]
+fn a_key_that_is_emptied_after_the_first_phase_is_replaced_with_the_file_that_signs() {
+    let setup = Setup::of("p256");
+    setup.rotate("ca", "trust").exits(0);
+    setup.node.write("/etc/kubernetes/pki/ca.key", "");
+    setup.rotate("ca", "trust").exits(5).says("--key-is-lost");
+    let again = ["--from", &setup.dir(), "--key-is-lost", "--yes"];
+    let again = [&["ca", "rotate", "trust"][..], &again].concat();
+    setup.node.run(&again).exits(0);
+    let new = fs::read(setup.successor("ca.crt")).unwrap();
+    assert_eq!(setup.node.read(SIGNING), new);
+    setup.rotate("ca", "sign").exits(0);
+    setup.rotate("ca", "drop").exits(0);
+    setup.assert_judged("with another key");
+}
+
+#[test]
+fn a_signing_file_that_does_not_fit_the_key_is_named() {
+    let setup = Setup::of("p256");
+    setup.rotate("ca", "trust").exits(0);
+    let other = fs::read(setup.successor("ca.crt")).unwrap();
+    setup.node.write(SIGNING, other);
+    setup
+        .node
+        .run(&["verify"])
+        .prints("which is not the key of");
+}
+
+#[test]
+fn the_disk_of_an_etcd_machine_keeps_its_names_in_a_rotation_and_is_told_which_it_loses() {
+    let setup = Setup::bare("p256");
+    let script = "cd etc/kubernetes; rm *.conf manifests/kube-* pki/*.*";
+    other("sh", &["-ec", script], &setup.node.root).exits(0);
+    let run = |words: &[&str]| {
+        setup
+            .node
+            .run(&[words, &["--profile", "kubeadm-etcd"]].concat())
+    };
+    let dir = setup.dir();
+    run(&["run", "--san", "etcd-server=etcd.example.org", "--yes"]).exits(0);
+    run(&["ca", "rotate", "begin", "--out", &dir, "--yes"]).exits(0);
+    for phase in ["trust", "sign", "drop"] {
+        run(&["ca", "rotate", phase, "--from", &dir, "--yes"]).exits(0);
+    }
+    setup.node.remove("/etc/kubernetes/pki/etcd/server.key");
+    run(&["plan"])
+        .prints("loses names")
+        .prints("etcd.example.org");
+}
+
+#[test]
 fn a_ca_with_a_lost_key_can_be_replaced() {
     let setup = Setup::bare("rsa");
     setup.node.remove("/etc/kubernetes/pki/ca.key");
@@ -395,9 +445,7 @@ fn the_hint_of_inspect_restores_a_lost_ca_certificate() {
     let hint = found.unwrap()["hint"].as_str().unwrap().to_owned();
     let (_, line) = hint.split_once(": ").unwrap();
     let (line, _) = line.split_once("; ").unwrap();
-    let root = setup.node.root.display().to_string();
-    let line = line.replace(" /etc/", &format!(" {root}/etc/"));
-    let again = cases::shell(&line, &[], &setup.node.root).exits(0).stdout;
+    let again = cases::shell(line, &[], &setup.node.root).exits(0).stdout;
     assert_eq!(again.as_bytes(), held);
 }
 

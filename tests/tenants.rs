@@ -916,15 +916,17 @@ fn plant_konnectivity(node: &Node, make: &str) {
 /// Kubernetes refuses what an intermediate CA signs beyond its limits or after its end, but the signature is right.
 #[test]
 fn the_holder_of_an_intermediate_ca_gets_nothing_repeated_by_the_ca_above() {
-    let node = exported("kamaji", "expired");
     let make = "new() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 \"$@\"; }
         new -keyout sub.key -out sub.crt -subj /CN=team -CA tenant-ca/ca.crt -CAkey tenant-ca/ca.key
         new -keyout k -out c -subj /O=system:masters/CN=chosen -CA sub.crt -CAkey sub.key \\
             -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=clientAuth,serverAuth; cat sub.crt >>c";
-    plant_konnectivity(&node, make);
-    node.run(&["run", "--all", "--yes"])
-        .exits(5)
-        .says("would get new rights");
+    for own in ["", "; cp sub.crt c; cp sub.key k"] {
+        let node = exported("kamaji", "expired");
+        plant_konnectivity(&node, &format!("{make}{own}"));
+        node.run(&["run", "--all", "--yes"])
+            .exits(5)
+            .says("would get new rights");
+    }
 }
 
 /// A management cluster can give the right to change only one Secret, which lacks the CA's key.
@@ -1238,6 +1240,53 @@ fn a_ca_in_one_kubeconfig_does_not_make_the_operator_end_a_rotation() {
     node.run(&["ca", "rotate", "sign", "--from", &from, "--yes"])
         .exits(0)
         .prints("the last phase of the rotation removes it");
+}
+
+/// vCluster keeps its CA and the key under three names each.
+#[test]
+fn a_rotation_after_a_lost_key_reaches_all_copies_in_the_secret() {
+    let node = exported("vcluster", "expired");
+    let from = node.root.with_file_name("new").display().to_string();
+    let quick = "--key-algorithm=ecdsa-p256";
+    node.run(&["run", "--yes", quick]).exits(0);
+    node.remove("kubeconfig.yaml");
+    let lose = ["-Ei", "/ (server-)?ca.key: /d", "certs.yaml"];
+    other("sed", &lose, &node.root).exits(0);
+    node.run(&[
+        "ca", "rotate", "begin", "ca", "--out", &from, "--yes", quick,
+    ])
+    .exits(0);
+    for phase in [&["trust", "--key-is-lost"][..], &["sign"], &["drop"]] {
+        node.run(&[&["ca", "rotate"], phase, &["--from", &from, "--yes"]].concat())
+            .exits(0);
+    }
+    let compare = r#"for name in ca client-ca server-ca; do
+            cmp "$0/ca.crt" tenant-certs/$name.crt
+            [ "$(openssl pkey -pubout -in "$0/ca.key")" = "$(openssl pkey -pubout -in tenant-certs/$name.key)" ]
+        done"#;
+    other("sh", &["-ec", compare, &from], unpacked(&node.root).path()).exits(0);
+}
+
+#[test]
+fn a_lost_ca_is_not_taken_from_the_secret_of_a_component() {
+    let node = exported("kamaji", "expired");
+    edit_value(
+        &node,
+        "tenant-scheduler-kubeconfig/scheduler.conf",
+        |text| {
+            text.replace("client-certificate-data", "token")
+                .replace("client-key-data", "username")
+        },
+    );
+    let lose = "import re; t = open('secrets.yaml').read(); a = [m for m in re.finditer(r' +ca.crt: .*\\n(?= +ca.key)', t)][0]
+open('secrets.yaml', 'w').write(t[:a.start()] + t[a.end():])";
+    other("python3", &["-c", lose], &node.root).exits(0);
+    let said = node.run(&["inspect"]).exits(3).prints("RK0103");
+    assert!(
+        !said.stdout.contains("out of /tenant-scheduler"),
+        "{}",
+        said.stdout
+    );
 }
 
 /// Kamaji has no rotation whose last phase would remove it.

@@ -91,6 +91,8 @@ impl KeyChange {
 pub enum Chosen {
     /// It can change this file, which says the subject, the names and the CA.
     Configuration(PathBuf),
+    /// It can exchange this file, which a link joins with the certificate of another credential.
+    Link(PathBuf),
     /// It may have made the files, because they are in this shared directory, such as `/tmp`.
     Place(PathBuf),
     /// It can change this file, whose subject is not the layout's. It could have kept an expired certificate of somebody else, with its key.
@@ -311,7 +313,7 @@ pub struct KubeconfigState {
     pub ca: Observed<Vec<Cert>>,
     /// The file of the CA certificates, if the kubeconfig names one.
     pub ca_file: Option<PathBuf>,
-    /// Another account than root can change or exchange the kubeconfig.
+    /// Somebody else than the administrator can change or exchange the kubeconfig.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_changeable: bool,
 }

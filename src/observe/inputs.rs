@@ -1,13 +1,14 @@
 //! Finds the files that flags name in a copied tree, and that their components could not use. On the running node, the components show
 //! that themselves.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::host::fs::StoreError;
 use crate::node::facts::{Facts, UNUSABLE};
 use crate::node::inventory::{AuthorityState, CredentialState};
 use crate::node::location::Observed;
-use crate::observe::reader::{Reader, parsed_certs};
+use crate::observe::reader::{Reader, parsed_certs, parsed_key};
 use crate::pki::cert::Cert;
 use crate::pki::{chain, crypto};
 
@@ -49,6 +50,49 @@ pub(super) fn missing(
     }
     for (text, why) in found {
         facts.add(UNUSABLE, text, why);
+    }
+    Ok(())
+}
+
+/// Adds the keys that do not fit the certificate with which the controller manager signs. The files of a CA have checks of their own.
+pub(super) fn signers(
+    reader: &Reader,
+    authorities: &[AuthorityState],
+    facts: &mut Facts,
+) -> Result<(), StoreError> {
+    let files: BTreeMap<&str, &str> = facts.signing_files().collect();
+    let mut found = Vec::new();
+    for (flag, key) in &files {
+        let partner = flag
+            .strip_suffix("key-file")
+            .map(|stem| format!("{stem}cert-file"));
+        let Some(cert) = partner.and_then(|flag| files.get(flag.as_str())) else {
+            continue;
+        };
+        let is_checked = |ca: &AuthorityState| {
+            ca.key_path == Path::new(key)
+                && (ca.cert_path == Path::new(cert) || ca.key.present().is_none())
+        };
+        if authorities.iter().any(is_checked) {
+            continue;
+        }
+        let (Observed::Present((_, certs)), Observed::Present((_, text))) = (
+            reader.glance(Path::new(cert))?,
+            reader.glance(Path::new(key))?,
+        ) else {
+            continue;
+        };
+        let (certs, own) = (parsed_certs(&certs), parsed_key(&text));
+        let first = certs.present().and_then(|all| all.first());
+        let public = own.present().map(|own| own.public);
+        if first.is_none_or(|first| first.key.can_be_made() && public != Some(first.key_digest())) {
+            found.push(format!(
+                "--{flag} of kube-controller-manager names {key}, which is not the key of {cert}"
+            ));
+        }
+    }
+    for text in found {
+        facts.add(UNUSABLE, text, "the flags of kube-controller-manager");
     }
     Ok(())
 }

@@ -175,6 +175,7 @@ pub fn observe(
     add_changeable(changeable.iter().chain(&look.changeable), &mut facts);
     if !disk.is_live() {
         inputs::missing(&reader, &profile.anchor, &known, &mut facts)?;
+        inputs::signers(&reader, &authorities, &mut facts)?;
         inputs::other_cas(&reader, &authorities, &credentials, &mut facts)?;
     }
     let clock = clock::facts(disk, look, &reader, &authorities, &credentials, &facts)?;
@@ -217,25 +218,36 @@ fn judge_writers(
     profile: &Profile,
     facts: &Facts,
 ) {
-    let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut groups: BTreeMap<&str, Vec<&CredentialState>> = BTreeMap::new();
     for leaf in credentials.iter() {
-        let ids = groups.entry(leaf.group().to_owned()).or_default();
-        ids.push(leaf.id.clone());
+        groups.entry(leaf.group()).or_default().push(leaf);
     }
-    for leaf in credentials {
+    let groups = groups.into_iter().map(|(id, group)| {
+        let ids: Vec<String> = group.iter().map(|leaf| leaf.id.clone()).collect();
+        (id.to_owned(), (ids, writers.joined(&group, profile)))
+    });
+    let groups: BTreeMap<_, _> = groups.collect();
+    for leaf in credentials.iter_mut() {
         (leaf.signed, leaf.anchor, leaf.intermediates) = signed(leaf, &leaf.signer, authorities);
         let Some(ca) = authorities.iter().find(|ca| ca.id == leaf.signer) else {
             continue;
         };
         let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
-        let (ids, known) = (&groups[leaf.group()], (profile, facts, authorities));
+        let ((ids, joined), known) = (&groups[leaf.group()], (profile, facts, authorities));
         leaf.may_be_planted = writers.may_be_planted(leaf, ca, key_owner, (profile, facts));
         leaf.key_may_be_planted = writers.may_have_planted_key((leaf, ids), ca, known);
         leaf.is_changeable = ETCD_CAS.iter().any(|id| ca.is(id)) && !writers.is_roots(leaf);
-        let chosen = writers.chosen(leaf, ca, reader, profile);
+        let chosen = joined
+            .clone()
+            .or_else(|| writers.chosen(leaf, ca, reader, profile));
         leaf.chosen = chosen.or_else(|| writers.borrowed(leaf, ca, key_owner, known));
-        if let Some(kubeconfig) = &mut leaf.kubeconfig {
-            kubeconfig.is_changeable = writers.has_other(&kubeconfig.path);
+    }
+    for index in 0..credentials.len() {
+        let path = credentials[index].kubeconfig.as_ref().map(|one| &one.path);
+        let has_other =
+            path.is_some_and(|path| has_other_writer(path, credentials, writers, profile));
+        if let Some(kubeconfig) = &mut credentials[index].kubeconfig {
+            kubeconfig.is_changeable = has_other;
         }
     }
 }
@@ -321,7 +333,8 @@ fn flaw_of_key(text: &[u8]) -> Option<&'static str> {
     // Go skips whatever stands before and behind the key.
     let is_mark = |line: &&[u8]| {
         let line = String::from_utf8_lossy(line);
-        line.contains("PRIVATE KEY-----") && !line.trim_start().starts_with('#')
+        let is_comment = line.trim_start().starts_with('#') && !line.trim_end().contains('\r');
+        line.contains("PRIVATE KEY-----") && !is_comment
     };
     let lines: Vec<&[u8]> = text.split_inclusive(|byte| *byte == b'\n').collect();
     let own = match (
@@ -419,11 +432,17 @@ fn copies(
         authority
             .crowded
             .retain(|path| signs && signing.contains(path));
-        let Some(key) = authority.key.present() else {
-            continue;
-        };
+        let (own, is_lost) = (
+            authority.cert().map(Cert::key_digest),
+            authority.key.present().is_none(),
+        );
         for path in rule.at.keys.iter().filter_map(filled) {
-            if reader.key(&path)?.present() == Some(key) {
+            // A rotation gives the new key also to the copies that were lost with the former one.
+            let is_copy = match reader.key(&path)?.present() {
+                Some(copy) => Some(copy.public) == own,
+                None => is_lost,
+            };
+            if is_copy {
                 authority.keys.push(path);
             }
         }

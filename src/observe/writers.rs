@@ -1,13 +1,14 @@
 //! Compares who can change two files. An account such as that of etcd can put any public certificate into its files, so what they contain
 //! must not decide about the files of others.
 
+use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use crate::host::fs::rights::NOBODY;
 use crate::host::fs::{Disk, Rights};
 use crate::node::facts::Facts;
-use crate::node::inventory::{AuthorityState, Chosen, CredentialState};
-use crate::node::profile::{Profile, source};
+use crate::node::inventory::{AuthorityState, Chosen, CredentialState, Placement};
+use crate::node::profile::{ETCD_CAS, Profile, source};
 use crate::observe::reader::Reader;
 use crate::pki::cert::Cert;
 use crate::pki::crypto;
@@ -151,33 +152,69 @@ impl Writers<'_> {
         ca: &AuthorityState,
         (profile, facts, all): (&Profile, &Facts, &[AuthorityState]),
     ) -> bool {
-        // The holder of an intermediate CA can sign what Kubernetes refuses.
-        if self.disk.has_secrets() || is_proved(leaf, ca) && leaf.intermediates.is_empty() {
-            return false;
-        }
         let key = leaf.placement.key_path();
         let Some(rights @ Rights::User { uid, .. }) = self.of(key) else {
             return false;
         };
         let components = profile.consumer.iter();
-        let mut its_own = components.filter(|one| facts.user_of(&one.id) == Some(uid));
-        let is_user = rights.are_of_user() && its_own.clone().next().is_none();
-        if its_own.any(|one| ids.iter().any(|id| one.uses.contains_key(id))) {
+        let mut running = components.filter(|one| facts.user_of(&one.id) == Some(uid));
+        let is_user = rights.are_of_user() && running.clone().next().is_none();
+        let is_admin = ids.iter().any(|id| profile.admin.contains(id));
+        // The holder of an intermediate CA can sign what Kubernetes refuses, but a service must keep the keys of a company's certificates.
+        let is_own = if is_user || is_admin {
+            is_proved(leaf, ca) && leaf.intermediates.is_empty()
+        } else {
+            leaf.anchor.is_some() && leaf.pairs() == Some(true)
+        };
+        if is_own {
             return false;
         }
+        let is_reader = running.any(|one| ids.iter().any(|id| one.uses.contains_key(id)));
         // Installers give etcd's account the directory of its CA, with the keys of its clients.
-        let keeps_etcd = || ca.signs_only_for_etcd(all) && self.decides(key, &ca.cert_path);
-        is_user
-            || ids.iter().any(|id| profile.admin.contains(id))
-            || self.has_other_directory(key) && !keeps_etcd()
+        let keeps_etcd =
+            !is_user && ca.signs_only_for_etcd(all) && self.decides(key, &ca.cert_path);
+        if is_reader || keeps_etcd {
+            // The first account on a path hides those behind it. The group of a service is its own.
+            let is_second = |other: Rights| match other {
+                Rights::User { uid: NOBODY, .. } => other.are_of_user(),
+                Rights::User { uid, .. } => uid != self.owner,
+                Rights::Own => false,
+            };
+            return self.exchangers(key, uid).any(is_second);
+        }
+        let is_embedded = matches!(leaf.placement, Placement::Embedded { .. });
+        // Otherwise, root has given the file to that account.
+        (is_user || is_admin) && !is_embedded || self.has_other_directory(key)
     }
 
-    /// Whether another account than root can exchange a file. If none can, root has chosen its owner.
+    /// Whether another account than root can exchange a file.
     fn has_other_directory(self, file: &Path) -> bool {
+        self.exchangers(file, self.owner)
+            .any(|rights| rights != Rights::Own)
+    }
+
+    /// Who, besides root and `trusted`, can change the directory of a path, and that of the file to which it leads.
+    fn exchangers(self, file: &Path, trusted: u32) -> impl Iterator<Item = Rights> {
         let real = self.disk.real_path(file).unwrap_or_default();
-        let files = [Some(file), real.as_deref()].into_iter().flatten();
-        let mut directories = files.filter_map(Path::parent);
-        directories.any(|one| !matches!(self.disk.rights_to_add(one, self.owner), Ok(Rights::Own)))
+        let rights = |file: &Path| self.disk.rights_to_add(file.parent()?, trusted).ok();
+        let both = [rights(file), real.as_deref().and_then(rights)];
+        both.into_iter().map(|one| one.unwrap_or(Rights::ANYBODY))
+    }
+
+    /// The link by which another account may have joined credentials, so that one certificate gets the groups and names of all.
+    pub(super) fn joined(self, group: &[&CredentialState], profile: &Profile) -> Option<Chosen> {
+        let is_of_etcd = |leaf: &&CredentialState| {
+            let rule = profile.credential.get(&leaf.id);
+            rule.is_some_and(|rule| ETCD_CAS.contains(&rule.signer.as_str()))
+        };
+        let files: BTreeSet<&Path> = group.iter().map(|leaf| cert_file(leaf)).collect();
+        if files.len() < 2 || group.iter().all(is_of_etcd) {
+            return None;
+        }
+        let link = files
+            .into_iter()
+            .find(|file| self.has_other_directory(file))?;
+        Some(Chosen::Link(link.to_path_buf()))
     }
 
     /// Whether such an account may have put there what the CA signed for somebody else.
@@ -291,7 +328,10 @@ fn is_proved(leaf: &CredentialState, ca: &AuthorityState) -> bool {
     is_signed(leaf, ca) && leaf.pairs() == Some(true)
 }
 
+/// Whether the CA signed a certificate as a leaf. The holder of an intermediate CA also has a certificate of that CA, with its key.
 fn is_signed(leaf: &CredentialState, ca: &AuthorityState) -> bool {
     let key = ca.key.present();
-    leaf.anchor.is_some() && key.is_none_or(|key| leaf.is_signed_by(key.public))
+    leaf.anchor.is_some()
+        && leaf.cert().is_some_and(|cert| !cert.is_ca)
+        && key.is_none_or(|key| leaf.is_signed_by(key.public))
 }

@@ -392,34 +392,44 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
     })
 }
 
-/// Why a certificate must be renewed, as sentence fragments; empty if it stays.
+/// Why a certificate must be renewed and what the new one does not keep, as sentence fragments; empty if it stays.
 pub fn reasons(
     credential: &CredentialState,
     inventory: &Inventory,
+    profile: &Profile,
     policy: &Policy,
 ) -> Vec<String> {
+    let mut reasons = causes(credential, inventory, policy);
+    if reasons.is_empty() {
+        return reasons;
+    }
+    let given = policy.given.get(&credential.id);
+    if given.is_none() {
+        reasons.extend(recipe::lost_names(credential, inventory, profile, policy));
+    }
+    if given.is_none_or(|given| given.key.is_some()) {
+        reasons.extend(taken_key(credential, inventory));
+    }
+    reasons
+}
+
+/// Why a certificate must be renewed.
+fn causes(credential: &CredentialState, inventory: &Inventory, policy: &Policy) -> Vec<String> {
     if let Some(given) = policy.given.get(&credential.id) {
         // The same leaf can come again with a later certificate of its intermediate CA.
         let end = |chain: &Vec<Cert>| chain.iter().map(|cert| cert.not_after).min();
         let is_new = given.chain.first().map(|cert| &cert.der) != credential.cert().map(|c| &c.der)
             || end(&given.chain) > credential.chain.present().and_then(end);
-        let issued = is_new.then(|| "was issued elsewhere".to_owned());
-        let taken = taken_key(credential, inventory).filter(|_| is_new && given.key.is_some());
-        return issued.into_iter().chain(taken).collect();
+        return Vec::from_iter(is_new.then(|| "was issued elsewhere".to_owned()));
     }
-    let mut reasons = match &policy.rotation {
+    match &policy.rotation {
         Some(rotation) if rotation.reissues(credential, inventory) => {
             vec!["is of the former CA".to_owned()]
         },
         Some(_) if credential.external => Vec::new(),
         Some(_) => lacking_names(credential, inventory, policy),
         None => reasons_to_renew(credential, inventory, policy),
-    };
-    if !reasons.is_empty() {
-        reasons.extend(recipe::lost_names(credential, inventory, policy));
-        reasons.extend(taken_key(credential, inventory));
     }
-    reasons
 }
 
 /// Says that the file of a key does not keep its owner and mode.
@@ -674,7 +684,7 @@ impl Draft {
         if self.changed.contains(&credential.id) {
             return;
         }
-        let why = reasons(credential, inventory, policy);
+        let why = reasons(credential, inventory, profile, policy);
         let defects = defect::of_credential(credential, inventory, policy.renew_before);
         let mistrusts = defects.iter().any(|defect| match defect {
             Defect::TrustsAnother(_) => !profile.rotates(),

@@ -200,7 +200,7 @@ fn due_of(authority: &AuthorityState, inventory: &Inventory, usual: &Policy) -> 
     for credential in &inventory.credentials {
         let is_its =
             credential.signer == authority.id || authority.aliases.contains(&credential.signer);
-        if is_its && !plan::reasons(credential, inventory, usual).is_empty() {
+        if is_its && !plan::causes(credential, inventory, usual).is_empty() {
             due.push(credential.id.clone());
         }
     }

@@ -14,7 +14,7 @@ use crate::node::inventory::{
 use crate::node::profile::{Credential, Profile, source};
 use crate::node::template;
 use crate::pki::cert::Cert;
-use crate::pki::cert_template::Template;
+use crate::pki::cert_template::{Template, Usage};
 use crate::pki::key::{KeyAlgorithm, KeyForm};
 use crate::pki::name::quoted_path;
 use crate::pki::name::{Attribute, quoted};
@@ -203,13 +203,16 @@ pub fn asked_names<'a>(
     })
 }
 
-/// Says which names the new certificate lacks because another account may have planted the old one.
+/// Says which names the new certificate lacks because somebody else may have made the old one.
 pub(super) fn lost_names(
     credential: &CredentialState,
     inventory: &Inventory,
+    profile: &Profile,
     policy: &Policy,
 ) -> Option<String> {
-    let old = credential.cert().filter(|_| credential.may_be_planted)?;
+    let is_dropped =
+        |old: &&Cert| vouched(old, credential, inventory, profile, policy) == Vouched::Nothing;
+    let old = credential.cert().filter(is_dropped)?;
     let wanted = credential.wanted.iter().map(|name| &name.san);
     let hosts = policy
         .templates
@@ -227,7 +230,7 @@ pub(super) fn lost_names(
     let lost: Vec<String> = lost.map(ToString::to_string).collect();
     (!lost.is_empty()).then(|| {
         format!(
-            "loses names that another account may have chosen (--san keeps one): {:.500}",
+            "loses names that somebody else may have chosen (--san keeps one): {:.500}",
             lost.join(", ")
         )
     })
@@ -249,7 +252,7 @@ fn origin(
         .cert()
         .filter(|_| defect::foreign_node(credential, inventory).is_none());
     let vouched = match own {
-        Some(old) => vouched(old, credential, inventory, profile),
+        Some(old) => vouched(old, credential, inventory, profile, policy),
         None => Vouched::Nothing,
     };
     let own = own.filter(|_| vouched != Vouched::Nothing);
@@ -325,6 +328,7 @@ fn vouched(
     credential: &CredentialState,
     inventory: &Inventory,
     profile: &Profile,
+    policy: &Policy,
 ) -> Vouched {
     let authority = inventory.authority(&credential.signer);
     let key = authority.and_then(|authority| authority.key.present());
@@ -334,9 +338,19 @@ fn vouched(
     });
     // A flawed certificate gets the layout's usages, so a mere server can become a login, and a client a server.
     let is_sound = is_sound(credential, inventory);
-    let usages = &old.extended_usages;
-    let is_client = !usages.is_empty() && !usages.iter().any(|usage| usage == "serverAuth");
-    let becomes_server = !is_sound && is_client && !credential.wanted.is_empty();
+    let lacks = |usage: &Usage| {
+        let has = |usage: &Usage| {
+            old.extended_usages
+                .iter()
+                .any(|own| own == usage.rfc_name())
+        };
+        usage.is_extended() && !(old.extended_usages.is_empty() || has(usage) || has(&Usage::Any))
+    };
+    let rules = inventory
+        .sharing(credential)
+        .filter_map(|one| profile.credential.get(&one.id));
+    let mut usages = rules.flat_map(|rule| template::usages(&rule.create.template));
+    let gets_usage = !is_sound && usages.any(lacks);
     let fits = source::is_subject(&old.subject, &credential.id, profile, &inventory.facts);
     // The layout has no subject for a certificate that only a flag names, and that of a mere server logs nobody in.
     let is_server = profile
@@ -346,10 +360,15 @@ fn vouched(
         && is_sound
         && old.extended_usages == ["serverAuth"];
     // Where there is no administrator's credential, the names of other servers are worth something.
-    let is_limited = inventory.scope == Scope::Files && profile.admin.is_empty()
+    // A tree that gets the new key of a rotation can sign what it likes.
+    let gets_key = policy
+        .rotation
+        .as_ref()
+        .is_some_and(|all| all.reissues(credential, inventory));
+    let is_limited = inventory.scope == Scope::Files && profile.admin.is_empty() && !gets_key
         || authority.is_some_and(|ca| ca.is_shared(inventory));
     let is_renewal =
-        is_signed && key.is_none_or(|key| credential.is_signed_by(key.public) && !becomes_server);
+        is_signed && key.is_none_or(|key| credential.is_signed_by(key.public) && !gets_usage);
     if old.is_ca || credential.may_be_planted || is_limited && !is_renewal {
         Vouched::Nothing
     } else if is_signed || fits || is_server {
@@ -406,7 +425,18 @@ fn refuse_choice_of_others(
 ) -> Result<(), Finding> {
     let mut of_file = inventory.sharing(credential);
     let (why, hint) = match of_file.find_map(|one| one.chosen.as_ref()) {
-        None => return Ok(()),
+        None if !would_adopt_kubeconfig(credential, inventory) => return Ok(()),
+        None => (
+            "lacks a certificate of its CA with its key, and another account may have written the rest of that file".to_owned(),
+            "move that file away, so that a run makes a new one, and keep it in a directory that only root can change",
+        ),
+        Some(Chosen::Link(file)) => (
+            format!(
+                "shares its certificate with another credential by a link, and another account can exchange {}",
+                quoted_path(file)
+            ),
+            "give each a file of its own, or keep the link and the file in directories that only root can change",
+        ),
         Some(Chosen::Configuration(file)) => (
             format!(
                 "would get names, a subject or a CA from {}, which another account can change",
@@ -432,6 +462,22 @@ fn refuse_choice_of_others(
     Err(Finding {
         code: Code::ForeignOwner,
         ..refusal(credential, &why, hint)
+    })
+}
+
+/// Whether a kubeconfig would have to be closed to an account that can change it. Its text would then count as root's.
+fn would_adopt_kubeconfig(credential: &CredentialState, inventory: &Inventory) -> bool {
+    let (Placement::Embedded { kubeconfig }, Some(state)) =
+        (&credential.placement, &credential.kubeconfig)
+    else {
+        return false;
+    };
+    let old = inventory
+        .version(kubeconfig)
+        .filter(|old| old.size > 0 && inventory.scope != Scope::Secrets);
+    old.is_some_and(|old| {
+        let is_open = credential.key.present().is_none() && old.meta.mode & 0o044 != 0;
+        credential.key_may_be_planted || state.is_changeable && is_open
     })
 }
 

@@ -477,21 +477,89 @@ fn the_owner_of_a_directory_does_not_get_a_key_of_roots_in_it() {
 }
 
 #[test]
-fn the_owner_of_a_directory_does_not_get_the_key_of_a_kubeconfig_in_it() {
-    for (file, account) in [("admin.conf", 1000), ("scheduler.conf", 997)] {
+fn a_kubeconfig_that_another_account_wrote_does_not_become_roots() {
+    let forged = r#"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=x -addext basicConstraints=CA:FALSE -keyout k -out c
+        sed "s,\(client-certificate-data:\).*,\1 $(base64 -w0 c),; s,\(client-key-data:\).*,\1 $(base64 -w0 k)," $file >home/jane/config
+        ln -sf /home/jane/config $file; chown -R $account home/jane; chmod 600 home/jane/config"#;
+    let open = "sed -i 's/client-key-data:.*/client-key-data: eA==/' $file; chown $account $file; chmod 644 $file";
+    for (name, account, attack) in [
+        ("admin.conf", 1000, forged),
+        ("scheduler.conf", 997, forged),
+        ("scheduler.conf", 1000, open),
+    ] {
         let node = Node::real("p256", "expired");
-        let script = format!(
-            r#"{HOOK}openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=x -addext basicConstraints=CA:FALSE -keyout k -out c
-            sed "s,\(client-certificate-data:\).*,\1 $(base64 -w0 c),; s,\(client-key-data:\).*,\1 $(base64 -w0 k)," etc/kubernetes/{file} >home/jane/config
-            ln -sf /home/jane/config etc/kubernetes/{file}; chown -R {account} home/jane; chmod 600 home/jane/config"#
-        );
+        let shell = |script: &str| {
+            let script = format!("file=etc/kubernetes/{name} account={account}; {script}");
+            other("sh", &["-ec", &script], &node.root).exits(0)
+        };
+        shell(&format!("{HOOK}{attack}"));
+        node.run(&["run", "--yes"])
+            .exits(5)
+            .says("move that file away");
+        shell("rm $file");
+        node.run(&["run", "--yes"]).exits(0);
+        assert_eq!(shell("stat -c '%u %a' $file").stdout, "0 600\n");
+    }
+}
+
+#[test]
+fn an_account_gets_no_key_by_a_long_link_or_behind_the_user_of_a_component() {
+    let long_link = r#"mkdir srv/a; echo x >srv/key; ln -s "$(printf 'a/../%.0s' $(seq 126))key" srv/link; chown -hR 997:997 srv
+        ln -sf /srv/link $key"#;
+    let behind = r"sed -i 's/^  securityContext:/&\n    runAsUser: 996/' etc/kubernetes/manifests/kube-apiserver.yaml
+        mkdir srv/a; echo x >srv/a/key; chown 996 srv; chown -R 1000 srv/a; ln -sf /srv/a/key $key";
+    for (attack, file, owner) in [
+        (long_link, "srv/key", "0\n"),
+        (behind, "srv/a/key", "996\n"),
+    ] {
+        let node = Node::real("p256", "fresh");
+        let script =
+            format!("key=etc/kubernetes/pki/apiserver-kubelet-client.key; mkdir srv; {attack}");
         other("sh", &["-ec", &script], &node.root).exits(0);
         node.run(&["plan"])
             .prints("because another account may have exchanged");
         node.run(&["run", "--yes"]).exits(0);
-        let owner = other("stat", &["-c", "%u %a", "home/jane/config"], &node.root);
-        assert_eq!(owner.stdout, "0 600\n", "{file}");
+        assert_eq!(other("stat", &["-c", "%u", file], &node.root).stdout, owner);
     }
+}
+
+#[test]
+fn an_account_does_not_get_the_groups_of_another_certificate_by_a_link() {
+    let node = Node::real("p256", "fresh");
+    let script = "cd etc/kubernetes; sed -i 's,pki/apiserver-kubelet-client.crt,pki/etcd/client.crt,' manifests/kube-apiserver.yaml
+        echo x >pki/etcd/server.crt; ln -s server.crt pki/etcd/client.crt; chown -hR 997:997 pki/etcd";
+    other("sh", &["-ec", script], &node.root).exits(0);
+    node.run(&["run", "--yes"])
+        .exits(5)
+        .says("shares its certificate with another credential by a link");
+}
+
+#[test]
+fn a_key_that_is_exchanged_while_it_is_reused_is_not_requested() {
+    let node = Node::real("p256", "expired");
+    // rescue-kit is stopped whenever a thread first reads the key.
+    let script = r#"openssl genpkey -algorithm rsa >home/jane/hers
+        swap='while read -r pid line; do case $line in *"stopped by"*) mv home/jane/hers home/jane/key; kill -CONT $pid;; esac; done'
+        strace -f -o "|$swap" -P "$PWD/home/jane/key" -e trace=read -e inject=read:signal=STOP:when=1 \
+            "$0" --root . csr generate --key reuse --only admin.conf --out ../requests"#;
+    let script = format!("{HOOK}{IN_HOME}{script}");
+    other("sh", &["-ec", &script, crate::harness::BINARY], &node.root)
+        .exits(5)
+        .says("has just been changed");
+}
+
+#[test]
+fn a_service_keeps_the_key_of_a_certificate_from_an_intermediate_ca() {
+    let node = Node::real("p256", "fresh");
+    let script = r"cd etc/kubernetes/pki; mkdir own
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=team -CA etcd/ca.crt -CAkey etcd/ca.key -keyout i.key -out i.crt
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=client -CA i.crt -CAkey i.key -addext basicConstraints=CA:FALSE \
+            -keyout own/key -out own/crt; cat i.crt >>own/crt; chown -R 998:998 own
+        sed -i 's,pki/apiserver-etcd-client.,pki/own/,' ../manifests/kube-apiserver.yaml";
+    other("sh", &["-ec", script], &node.root).exits(0);
+    node.run(&["run", "--all", "--yes"]).exits(0);
+    let words = ["-c", "%u", "etc/kubernetes/pki/own/key"];
+    assert_eq!(other("stat", &words, &node.root).stdout, "998\n");
 }
 
 #[test]

@@ -314,6 +314,19 @@ fn a_copied_tree_gets_no_names_or_subject_repeated_with_further_usages() {
         "{cert}"
     );
 
+    let server = prepare(
+        r"rm ../*.conf ../manifests/kube-*; own=etcd/healthcheck-client
+        leaf $own -subj /O=admins/CN=web -CA etcd/ca.crt -CAkey etcd/ca.key -addext extendedKeyUsage=serverAuth; sed -i 1s/^/\ / $own.crt",
+    );
+    server
+        .run(&["run", "--profile", "kubeadm-etcd", "--yes"])
+        .exits(0);
+    let cert = x509(
+        &server.path(&format!("{PKI}/etcd/healthcheck-client.crt")),
+        &["-subject"],
+    );
+    assert!(!cert.contains("admins"), "{cert}");
+
     let shared = prepare(
         "new -subj /CN=second -keyout ../../k -out ../../c; cat ../../c >>ca.crt; own=apiserver-kubelet-client
         leaf $own -subj /O=system:masters/CN=chosen -CA ../../c -CAkey ../../k -addext extendedKeyUsage=serverAuth

@@ -717,7 +717,8 @@ fn an_earlier_copy_is_restored_only_with_its_digest() {
 fn an_earlier_backup_that_was_carried_by_hand_is_restored_only_with_its_digest() {
     let script = r#"kept=root/var/lib/rescue-kit/backups; rk backup create; old=$stick/$(ls $kept); cp $kept/* stick
         rk run --all --yes; rk backup restore $old --yes
-        rk backup create --now "$(date -ud tomorrow +%FT%TZ)"
+        rk backup create; (cd home; rk --root ../root backup restore ../$kept/${old##*/} --check)
+        rk runs prune --keep 0 | grep 'keep their keys'; rm $kept/*
         refused 'is not the last copy' backup restore $old --yes
         rk backup restore $old --yes --sha256 "$(sha256sum <$old | cut -c -64)""#;
     with_stick("ext4", script);
@@ -1455,7 +1456,8 @@ fn forms_that_go_does_not_read_are_found_in_kubeconfigs_and_keys_of_cas() {
             said | grep 'scheduler.conf.*has a form that Kubernetes does not read'
             rk run --key reuse --yes; rk verify
         done
-        sed 's/^/  # /' "$pki/ca.crt" | cat - "$pki/ca.key" >key; cp key "$pki/ca.key"; rk verify
+        cp "$pki/ca.key" sound; printf '# key\r' | cat - sound >"$pki/ca.key"; said | grep 'ca.key has a form'
+        sed 's/^/  # /' "$pki/ca.crt" | cat - sound >key; cp key "$pki/ca.key"; rk verify
         openssl pkey -in "$pki/ca.key" | sed 's/PRIVATE/RSA PRIVATE/' >key; cp key "$pki/ca.key"
         said | grep 'cannot work with these files.*ca.key has a PEM label that does not fit'
         rk verify || status=$?; [ "$status" = 3 ]

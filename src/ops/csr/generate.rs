@@ -63,7 +63,7 @@ pub fn due_requests(target: &Target, policy: &Policy) -> Result<(Inventory, Vec<
     credentials.sort_by_key(|credential| target.profile.rank(&credential.id));
     let (mut due, mut refusals): (Vec<Due>, Vec<Finding>) = (Vec::new(), Vec::new());
     for credential in credentials {
-        let why = plan::reasons(credential, &inventory, policy);
+        let why = plan::reasons(credential, &inventory, &target.profile, policy);
         let known = due.iter().any(|due| due.serves.contains(&credential.id));
         if why.is_empty() || known || !policy.selects(&credential.id) {
             continue;
@@ -245,7 +245,7 @@ fn key_in_place(target: &Target, inventory: &Inventory, id: &str) -> Result<Priv
             code: Code::Unreadable,
             severity: Severity::Critical,
             subject: id.to_owned(),
-            text: format!("the key of {id} cannot be read"),
+            text: format!("the key of {id} cannot be read, or has just been changed"),
             remedy: "request a new key: --key new".into(),
         }])
     };
@@ -253,7 +253,12 @@ fn key_in_place(target: &Target, inventory: &Inventory, id: &str) -> Result<Priv
     let placement = &credential.placement;
     let at = Place::File(placement.key_path().to_path_buf());
     match target.disk.read(&at)? {
-        Observed::Present((_, Blob::File(text))) => placement.key_in(&text).map_err(|_| lost()),
+        // The owner of its directory may have put his own key there since.
+        Observed::Present((version, Blob::File(text)))
+            if inventory.version(at.path()) == Some(&version) =>
+        {
+            placement.key_in(&text).map_err(|_| lost())
+        },
         _ => Err(lost()),
     }
 }

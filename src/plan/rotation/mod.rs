@@ -278,23 +278,29 @@ impl OnNode<'_> {
         let missing: Vec<Cert> = missing.cloned().collect();
         chain.extend(missing);
         // If the former CA's key is lost, only the new CA can sign from now on.
-        let is_lost = self.authority.key == Observed::Absent && !self.authority.external;
+        let is_damaged = self.authority.key.present().is_none()
+            && self.inventory.version(&self.authority.key_path).is_some();
+        let is_lost =
+            (self.authority.key == Observed::Absent || is_damaged) && !self.authority.external;
         let new_key = successor.key.as_ref().filter(|_| is_lost);
         // The files of a worker can look like those of such a control plane.
         if new_key.is_some() && !key_is_lost {
             let hint = "name a directory that has only the .crt files; only for a control plane that lost the key: --key-is-lost";
             return Err(refusal(
                 self.authority,
-                "has no key on this node, which would get the new one",
+                "has no readable key on this node, which would get the new one",
                 hint,
             ));
         }
         let mut replacements = Vec::new();
         if let Some(key) = new_key {
             chain.sort_by_key(|cert| !successor.chain.contains(cert));
-            let part = (Slot::Key, Source::Carried(key.clone()));
-            let why = "the new CA's key, because the former one is lost";
-            replacements.push(self.own(&self.authority.key_path, part, 0o600, why));
+            replacements.extend(self.keys(key, "the new CA's key, because the former one is lost"));
+            replacements.extend(signer::replace_certificate(
+                self.authority,
+                &successor.chain,
+                self.inventory,
+            ));
         }
         let signing = match new_key {
             Some(_) => successor.chain.first(),
@@ -394,11 +400,7 @@ impl OnNode<'_> {
         );
         let mut replacements = Vec::new();
         if self.generations.signing[0] != new {
-            let keys = std::iter::once(&self.authority.key_path).chain(&self.authority.keys);
-            let part = (Slot::Key, Source::Carried(key.clone()));
-            let replacement =
-                |path: &PathBuf| self.own(path, part.clone(), 0o600, "key of the new CA");
-            replacements.extend(keys.map(replacement));
+            replacements.extend(self.keys(key, "key of the new CA"));
         }
         replacements.extend(self.files(&chain, "the new CA first: it signs"));
         replacements.extend(signer::replace_certificate(
@@ -634,6 +636,15 @@ impl OnNode<'_> {
             }
         }
         all
+    }
+
+    /// Puts the new CA's key into the file of the key and into its copies.
+    fn keys(&self, key: &Path, why: &'static str) -> Vec<(String, Replacement)> {
+        let files = std::iter::once(&self.authority.key_path).chain(&self.authority.keys);
+        let part = (Slot::Key, Source::Carried(key.to_path_buf()));
+        files
+            .map(|path| self.own(path, part.clone(), 0o600, why))
+            .collect()
     }
 
     /// Replaces the trusted certificates in all files.
