@@ -82,9 +82,9 @@ fn of_etcd(entry: &Value) -> Option<(bool, String)> {
     if error == Some("server is stopping") {
         return None;
     }
-    let is_fatal = matches!(level, "fatal" | "panic");
-    let counts = is_fatal || level == "error" || (level == "warn" && error.is_some());
     let said = entry["msg"].as_str().unwrap_or_default();
+    let is_fatal = matches!(level, "fatal" | "panic") || said == "server error";
+    let counts = is_fatal || level == "error" || (level == "warn" && error.is_some());
     // This quotes what any client sent.
     if said.starts_with("rejected connection") {
         return None;
@@ -201,6 +201,7 @@ mod tests {
         let removed = r#"2026-12-17T11:41:33.1Z stderr F {"level":"warn","msg":"prober detected unhealthy status","error":"dial tcp"}
 2026-12-17T11:41:33.2Z stderr F {"level":"warn","msg":"server error","error":"the member has been permanently removed from the cluster"}
 2026-12-17T11:41:33.3Z stderr F {"level":"warn","msg":"data-dir used by this member must be removed"}
+2026-12-17T11:41:33.3Z stderr F {"level":"warn","msg":"failed to publish local member to cluster through raft","error":"context canceled"}
 2026-12-17T11:41:33.4Z stderr F {"level":"fatal","msg":"listener failed","error":"server is stopping"}"#;
         assert_eq!(
             last_error(removed).as_deref(),
