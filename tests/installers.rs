@@ -466,7 +466,7 @@ fn etcds_account_chooses_neither_its_ca_nor_its_names() {
     ] {
         let node = prepared(&format!("cat ../apiserver.crt >server.crt; {rights}"));
         node.run(&["plan"])
-            .prints("loses names that another account")
+            .prints("loses names that somebody else")
             .prints("kubernetes.default");
         node.run(&["run", "--yes"]).exits(0);
         let cert = crate::means::x509(

@@ -359,6 +359,39 @@ fn a_key_that_is_emptied_after_the_first_phase_is_replaced_with_the_file_that_si
 }
 
 #[test]
+fn all_files_with_which_the_controller_manager_signs_get_the_new_ca() {
+    let setup = Setup::of("p256");
+    let script = r"cd etc/kubernetes; for name in one two; do cp pki/ca.crt pki/$name.crt; cp pki/ca.key pki/$name.key; done
+        sed -i -E 's,(.*)--cluster-signing-(cert|key)-file=.*[.](...),\1--cluster-signing-kubelet-client-\2-file=/etc/kubernetes/pki/one.\3\n\1--cluster-signing-kubelet-serving-\2-file=/etc/kubernetes/pki/two.\3,' manifests/kube-controller-manager.yaml";
+    other("sh", &["-ec", script], &setup.node.root).exits(0);
+    for phase in ["trust", "sign", "drop"] {
+        setup.rotate("ca", phase).exits(0);
+    }
+    for name in ["one", "two"] {
+        let at = |end: &str| {
+            format!(
+                "{}/etc/kubernetes/pki/{name}.{end}",
+                setup.node.root.display()
+            )
+        };
+        let (ca, cert, key) = (setup.successor("ca.crt"), at("crt"), at("key"));
+        let ca = ca.to_str().unwrap();
+        cases::judge(&[
+            "verify", "-ca", ca, "-cert", &cert, "-key", &key, "-usage", "client",
+        ])
+        .exits(0);
+    }
+}
+
+#[test]
+fn the_empty_signing_flags_of_an_external_ca_name_no_file() {
+    let node = Node::real("p256", "fresh");
+    let script = "cd etc/kubernetes; rm pki/ca.key; sed -i '/cluster-signing/s/=.*/=/' manifests/kube-controller-manager.yaml";
+    other("sh", &["-ec", script], &node.root).exits(0);
+    node.run(&["verify"]).exits(0);
+}
+
+#[test]
 fn a_signing_file_that_does_not_fit_the_key_is_named() {
     let setup = Setup::of("p256");
     setup.rotate("ca", "trust").exits(0);

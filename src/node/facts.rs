@@ -86,7 +86,11 @@ impl Facts {
         self.iter().filter_map(|(key, values)| {
             let flag = key.strip_prefix("flag:kube-controller-manager:")?;
             let signs = flag.starts_with("cluster-signing-") && flag.ends_with("-file");
-            Some((flag, values.first().filter(|_| signs)?.value.as_str()))
+            // With an external CA, kubeadm leaves them empty.
+            let path = values
+                .first()
+                .filter(|fact| signs && fact.value.starts_with('/'))?;
+            Some((flag, path.value.as_str()))
         })
     }
 

@@ -91,7 +91,7 @@ impl KeyChange {
 pub enum Chosen {
     /// It can change this file, which says the subject, the names and the CA.
     Configuration(PathBuf),
-    /// It can exchange this file, which a link joins with the certificate of another credential.
+    /// It can change this link or kubeconfig, which joins the certificate with that of another credential.
     Link(PathBuf),
     /// It may have made the files, because they are in this shared directory, such as `/tmp`.
     Place(PathBuf),

@@ -224,7 +224,10 @@ fn judge_writers(
     }
     let groups = groups.into_iter().map(|(id, group)| {
         let ids: Vec<String> = group.iter().map(|leaf| leaf.id.clone()).collect();
-        (id.to_owned(), (ids, writers.joined(&group, profile)))
+        (
+            id.to_owned(),
+            (ids, writers.joined(&group, (profile, facts))),
+        )
     });
     let groups: BTreeMap<_, _> = groups.collect();
     for leaf in credentials.iter_mut() {
@@ -235,7 +238,7 @@ fn judge_writers(
         let key_owner = reader.as_read(&ca.key_path).map(|(uid, _)| uid);
         let ((ids, joined), known) = (&groups[leaf.group()], (profile, facts, authorities));
         leaf.may_be_planted = writers.may_be_planted(leaf, ca, key_owner, (profile, facts));
-        leaf.key_may_be_planted = writers.may_have_planted_key((leaf, ids), ca, known);
+        leaf.key_may_be_planted = writers.may_have_planted_key((leaf, ids), ca, (profile, facts));
         leaf.is_changeable = ETCD_CAS.iter().any(|id| ca.is(id)) && !writers.is_roots(leaf);
         let chosen = joined
             .clone()
@@ -432,22 +435,56 @@ fn copies(
         authority
             .crowded
             .retain(|path| signs && signing.contains(path));
-        let (own, is_lost) = (
-            authority.cert().map(Cert::key_digest),
-            authority.key.present().is_none(),
-        );
-        for path in rule.at.keys.iter().filter_map(filled) {
-            // A rotation gives the new key also to the copies that were lost with the former one.
-            let is_copy = match reader.key(&path)?.present() {
-                Some(copy) => Some(copy.public) == own,
-                None => is_lost,
-            };
-            if is_copy {
-                authority.keys.push(path);
-            }
-        }
+        let known: Vec<PathBuf> = rule.at.keys.iter().filter_map(filled).collect();
+        authority.keys = copies_of_key(reader, writers, authority, known, facts)?;
     }
     Ok(())
+}
+
+/// The further files with the key of a CA: those of the `known` ones, and those with which the controller manager signs.
+fn copies_of_key(
+    reader: &Reader,
+    writers: Writers,
+    ca: &AuthorityState,
+    known: Vec<PathBuf>,
+    facts: &Facts,
+) -> Result<Vec<PathBuf>, StoreError> {
+    let own = ca.cert().map(Cert::key_digest);
+    let mut copies = Vec::new();
+    for path in known {
+        // A rotation gives the new key also to the copies that were lost with the former one.
+        let copy = reader.key(&path)?;
+        if copy.present().map_or_else(
+            || ca.key.present().is_none(),
+            |copy| Some(copy.public) == own,
+        ) {
+            copies.push(path);
+        }
+    }
+    let named = facts
+        .signing_files()
+        .filter(|(flag, _)| flag.ends_with("-key-file"));
+    for path in named
+        .map(|(_, path)| Path::new(path))
+        .filter(|path| *path != ca.key_path && !ca.external)
+    {
+        let Observed::Present((_, text)) = reader.glance(path)? else {
+            continue;
+        };
+        let real = reader.real(path, writers.owner)?;
+        let mut is_new = parsed_key(&text)
+            .present()
+            .is_some_and(|key| Some(key.public) == own);
+        for other in copies.iter().chain([&ca.key_path]) {
+            is_new &= reader.real(other, writers.owner)? != real;
+        }
+        if is_new {
+            // A plan may replace this copy, so record its version.
+            reader.bytes(path)?;
+            copies.push(path.to_path_buf());
+        }
+    }
+    Ok(copies)
 }
 
 /// Whether a path is a second name of a CA's file or of one of its copies, as with `pki` and `ssl` of kubespray.

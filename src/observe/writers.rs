@@ -8,7 +8,7 @@ use crate::host::fs::rights::NOBODY;
 use crate::host::fs::{Disk, Rights};
 use crate::node::facts::Facts;
 use crate::node::inventory::{AuthorityState, Chosen, CredentialState, Placement};
-use crate::node::profile::{ETCD_CAS, Profile, source};
+use crate::node::profile::{Consumer, ETCD_CAS, Profile, Role, source};
 use crate::observe::reader::Reader;
 use crate::pki::cert::Cert;
 use crate::pki::crypto;
@@ -150,7 +150,7 @@ impl Writers<'_> {
         self,
         (leaf, ids): (&CredentialState, &[String]),
         ca: &AuthorityState,
-        (profile, facts, all): (&Profile, &Facts, &[AuthorityState]),
+        (profile, facts): (&Profile, &Facts),
     ) -> bool {
         let key = leaf.placement.key_path();
         let Some(rights @ Rights::User { uid, .. }) = self.of(key) else {
@@ -160,19 +160,24 @@ impl Writers<'_> {
         let mut running = components.filter(|one| facts.user_of(&one.id) == Some(uid));
         let is_user = rights.are_of_user() && running.clone().next().is_none();
         let is_admin = ids.iter().any(|id| profile.admin.contains(id));
+        let of_etcd = ids.iter().all(|id| is_of_etcd(id, profile));
         // The holder of an intermediate CA can sign what Kubernetes refuses, but a service must keep the keys of a company's certificates.
-        let is_own = if is_user || is_admin {
-            is_proved(leaf, ca) && leaf.intermediates.is_empty()
-        } else {
+        let fits = |cert: &Cert| source::is_subject(&cert.subject, &leaf.id, profile, facts);
+        let is_own = if of_etcd || !is_user && !is_admin && leaf.cert().is_some_and(fits) {
             leaf.anchor.is_some() && leaf.pairs() == Some(true)
+        } else {
+            is_proved(leaf, ca) && leaf.intermediates.is_empty()
         };
         if is_own {
             return false;
         }
-        let is_reader = running.any(|one| ids.iter().any(|id| one.uses.contains_key(id)));
-        // Installers give etcd's account the directory of its CA, with the keys of its clients.
-        let keeps_etcd =
-            !is_user && ca.signs_only_for_etcd(all) && self.decides(key, &ca.cert_path);
+        let reads = |one: &Consumer| ids.iter().any(|id| one.uses.contains_key(id));
+        let is_reader = running.any(reads);
+        // Not every node says as whom etcd runs. Installers also give its account the directory of its CA, with the keys of its clients.
+        let keeps_etcd = !is_user
+            && of_etcd
+            && (profile.with_role(Role::Etcd).is_some_and(reads)
+                || self.decides(key, &ca.cert_path));
         if is_reader || keeps_etcd {
             // The first account on a path hides those behind it. The group of a service is its own.
             let is_second = |other: Rights| match other {
@@ -201,20 +206,35 @@ impl Writers<'_> {
         both.into_iter().map(|one| one.unwrap_or(Rights::ANYBODY))
     }
 
-    /// The link by which another account may have joined credentials, so that one certificate gets the groups and names of all.
-    pub(super) fn joined(self, group: &[&CredentialState], profile: &Profile) -> Option<Chosen> {
-        let is_of_etcd = |leaf: &&CredentialState| {
-            let rule = profile.credential.get(&leaf.id);
-            rule.is_some_and(|rule| ETCD_CAS.contains(&rule.signer.as_str()))
-        };
-        let files: BTreeSet<&Path> = group.iter().map(|leaf| cert_file(leaf)).collect();
-        if files.len() < 2 || group.iter().all(is_of_etcd) {
+    /// The link or kubeconfig by which another account may have joined credentials, so that one certificate gets the groups and names of all.
+    pub(super) fn joined(
+        self,
+        group: &[&CredentialState],
+        (profile, facts): (&Profile, &Facts),
+    ) -> Option<Chosen> {
+        if group.len() < 2 || group.iter().all(|leaf| is_of_etcd(&leaf.id, profile)) {
             return None;
         }
-        let link = files
-            .into_iter()
-            .find(|file| self.has_other_directory(file))?;
-        Some(Chosen::Link(link.to_path_buf()))
+        // The account of all their components has all of them anyway.
+        let has_all = |uid| {
+            group.iter().all(|leaf| {
+                let mut readers = profile
+                    .consumer
+                    .iter()
+                    .filter(|one| one.uses.contains_key(&leaf.id));
+                readers.any(|one| facts.user_of(&one.id) == Some(uid))
+            })
+        };
+        let is_foreign = |rights| matches!(rights, Rights::User { uid, .. } if !has_all(uid));
+        let files: BTreeSet<&Path> = group.iter().map(|leaf| cert_file(leaf)).collect();
+        let mut links = files.iter().copied().filter(|_| files.len() > 1);
+        let link = links.find(|file| self.exchangers(file, self.owner).any(is_foreign));
+        let mut kubeconfigs = group
+            .iter()
+            .filter_map(|leaf| Some(leaf.kubeconfig.as_ref()?.path.as_path()));
+        let file =
+            link.or_else(|| kubeconfigs.find(|file| self.of(file).is_some_and(is_foreign)))?;
+        Some(Chosen::Link(file.to_path_buf()))
     }
 
     /// Whether such an account may have put there what the CA signed for somebody else.
@@ -307,6 +327,12 @@ impl Writers<'_> {
         let above = real.ancestors().skip(1).chain(file.ancestors().skip(1));
         above.filter(is_shared).last().map(Path::to_path_buf)
     }
+}
+
+/// Whether the layout has a credential signed by a CA of etcd.
+fn is_of_etcd(id: &str, profile: &Profile) -> bool {
+    let rule = profile.credential.get(id);
+    rule.is_some_and(|rule| ETCD_CAS.contains(&rule.signer.as_str()))
 }
 
 fn cert_file(leaf: &CredentialState) -> &Path {

@@ -49,13 +49,18 @@ pub fn make_backup(
     let dir = target.state.run_dir(&backups_dir(target), true)?;
     dir.remove_interrupted("")?;
     let sha256 = Digest::of(&packed);
-    // At the same time, so that the disk syncs all at once.
-    let supersede = || origin::supersede(target, Kind::Backup, sha256);
-    let record = || parallel::both(supersede, || origin::record(target, sha256));
-    parallel::both(|| dir.write(&name, &packed), record).0?;
-    let read = Backup::read(&dir, &name)?.unwrap_or_default();
-    let again = Backup::unpack(&read).map_err(RescueError::Backup)?;
-    again.compare(&target.disk).map_err(RescueError::Backup)?;
+    // At the same time, so that the disk syncs both at once.
+    parallel::both(
+        || dir.write(&name, &packed),
+        || origin::record(target, sha256),
+    )
+    .0?;
+    let prove = || {
+        let read = Backup::read(&dir, &name)?.unwrap_or_default();
+        let again = Backup::unpack(&read).map_err(RescueError::Backup)?;
+        again.compare(&target.disk).map_err(RescueError::Backup)
+    };
+    parallel::both(prove, || origin::supersede(target, Kind::Backup, sha256)).0?;
     let kept = Kept {
         path: dir.path().join(&name).display().to_string(),
         size: packed.len() as u64,

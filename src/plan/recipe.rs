@@ -360,12 +360,16 @@ fn vouched(
         && is_sound
         && old.extended_usages == ["serverAuth"];
     // Where there is no administrator's credential, the names of other servers are worth something.
-    // A tree that gets the new key of a rotation can sign what it likes.
-    let gets_key = policy
+    // In the phase sign, `key` is the new one already.
+    let former = authority.and_then(|authority| authority.old_key);
+    let is_reissued = policy
         .rotation
         .as_ref()
-        .is_some_and(|all| all.reissues(credential, inventory));
-    let is_limited = inventory.scope == Scope::Files && profile.admin.is_empty() && !gets_key
+        .is_some_and(|all| all.reissues(credential, inventory))
+        && former.is_some_and(|key| credential.is_signed_by(key))
+        && credential.pairs() == Some(true)
+        && !gets_usage;
+    let is_limited = inventory.scope == Scope::Files && profile.admin.is_empty() && !is_reissued
         || authority.is_some_and(|ca| ca.is_shared(inventory));
     let is_renewal =
         is_signed && key.is_none_or(|key| credential.is_signed_by(key.public) && !gets_usage);
@@ -427,15 +431,15 @@ fn refuse_choice_of_others(
     let (why, hint) = match of_file.find_map(|one| one.chosen.as_ref()) {
         None if !would_adopt_kubeconfig(credential, inventory) => return Ok(()),
         None => (
-            "lacks a certificate of its CA with its key, and another account may have written the rest of that file".to_owned(),
-            "move that file away, so that a run makes a new one, and keep it in a directory that only root can change",
+            "needs a new key, but another account may have written that file, and its content does not show that it had the former key".to_owned(),
+            "check what that file says, and replace it by a copy that only root can change, also by its directories",
         ),
         Some(Chosen::Link(file)) => (
             format!(
-                "shares its certificate with another credential by a link, and another account can exchange {}",
+                "shares its certificate with another credential by way of {}, which another account can change",
                 quoted_path(file)
             ),
-            "give each a file of its own, or keep the link and the file in directories that only root can change",
+            "give each a file of its own, or let only root change these files and their directories",
         ),
         Some(Chosen::Configuration(file)) => (
             format!(

@@ -480,7 +480,7 @@ fn the_owner_of_a_directory_does_not_get_a_key_of_roots_in_it() {
 fn a_kubeconfig_that_another_account_wrote_does_not_become_roots() {
     let forged = r#"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=x -addext basicConstraints=CA:FALSE -keyout k -out c
         sed "s,\(client-certificate-data:\).*,\1 $(base64 -w0 c),; s,\(client-key-data:\).*,\1 $(base64 -w0 k)," $file >home/jane/config
-        ln -sf /home/jane/config $file; chown -R $account home/jane; chmod 600 home/jane/config"#;
+        ln -sf ../../home/jane/config $file; chown -R $account home/jane; chmod 600 home/jane/config"#;
     let open = "sed -i 's/client-key-data:.*/client-key-data: eA==/' $file; chown $account $file; chmod 644 $file";
     for (name, account, attack) in [
         ("admin.conf", 1000, forged),
@@ -495,8 +495,8 @@ fn a_kubeconfig_that_another_account_wrote_does_not_become_roots() {
         shell(&format!("{HOOK}{attack}"));
         node.run(&["run", "--yes"])
             .exits(5)
-            .says("move that file away");
-        shell("rm $file");
+            .says("replace it by a copy that only root can change");
+        shell("install -m 600 $file copy; mv copy $file");
         node.run(&["run", "--yes"]).exits(0);
         assert_eq!(shell("stat -c '%u %a' $file").stdout, "0 600\n");
     }
@@ -525,13 +525,30 @@ fn an_account_gets_no_key_by_a_long_link_or_behind_the_user_of_a_component() {
 
 #[test]
 fn an_account_does_not_get_the_groups_of_another_certificate_by_a_link() {
-    let node = Node::real("p256", "fresh");
-    let script = "cd etc/kubernetes; sed -i 's,pki/apiserver-kubelet-client.crt,pki/etcd/client.crt,' manifests/kube-apiserver.yaml
+    let by_link = "cd etc/kubernetes; sed -i 's,pki/apiserver-kubelet-client.crt,pki/etcd/client.crt,' manifests/kube-apiserver.yaml
         echo x >pki/etcd/server.crt; ln -s server.crt pki/etcd/client.crt; chown -hR 997:997 pki/etcd";
+    let by_kubeconfig = "sed -i 's,pki/apiserver-kubelet-client.crt,own/client.crt,' etc/kubernetes/manifests/kube-apiserver.yaml
+        named /etc/kubernetes/own/client.crt /etc/kubernetes/own/key etc/kubernetes/scheduler.conf
+        cd etc/kubernetes; mkdir own; echo x | tee own/key >own/client.crt; chown -R 997:997 own scheduler.conf";
+    for attack in [by_link, by_kubeconfig] {
+        let node = Node::real("p256", "fresh");
+        other("sh", &["-ec", &format!("{HOOK}{attack}")], &node.root).exits(0);
+        node.run(&["run", "--yes"])
+            .exits(5)
+            .says("shares its certificate with another credential");
+    }
+}
+
+#[test]
+fn etcds_account_keeps_its_key_although_nothing_says_that_etcd_runs_as_it() {
+    let node = Node::real("p256", "fresh");
+    let script =
+        "cd etc/kubernetes; sed -i 's,etcd/server[.],etcd/own/server.,' manifests/etcd.yaml
+        cd pki/etcd; mkdir own; mv server.* own; : >own/server.crt; chown -R 997:997 own";
     other("sh", &["-ec", script], &node.root).exits(0);
-    node.run(&["run", "--yes"])
-        .exits(5)
-        .says("shares its certificate with another credential by a link");
+    node.run(&["run", "--yes"]).exits(0);
+    let words = ["-c", "%u", "etc/kubernetes/pki/etcd/own/server.key"];
+    assert_eq!(other("stat", &words, &node.root).stdout, "997\n");
 }
 
 #[test]

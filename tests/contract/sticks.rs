@@ -1384,7 +1384,7 @@ fn a_reused_key_is_not_written_over_the_key_of_tokens() {
 fn a_copy_with_a_useless_key_is_not_called_right() {
     let script = r#"said() { status=0; rk "$@" >out 2>&1 || status=$?; tr -s ' \n' ' ' <out; echo "exit $status"; }
         cp "$pki/ca.key" key; echo garbage >"$pki/ca.key"
-        said verify | grep 'cluster-signing-key-file of kube-controller-manager names'
+        said verify | grep 'kube-controller-manager cannot start with its flag --cluster-signing-key-file'
         cp key "$pki/ca.key"
         { openssl pkey -in "$pki/sa.key" | sed 's/PRIVATE/RSA PRIVATE/'; echo '-----END PRIVATE KEY-----'; } >key; cp key "$pki/sa.key"
         said run --skip scheduler.conf --yes | grep 'sa has a key that.*exit 3'

@@ -26,6 +26,9 @@ pub use crate::node::passwd::FIRST_USER;
 /// `PROC_SUPER_MAGIC` of `linux/magic.h`.
 pub const PROC: i64 = 0x9fa0;
 
+/// The group `users`, in which some distributions put every user.
+const USERS: u32 = 100;
+
 /// The account `nobody`.
 pub const NOBODY: u32 = 65534;
 
@@ -80,7 +83,7 @@ impl Rights {
     pub fn are_of_user(self) -> bool {
         match self {
             Self::Own => false,
-            Self::User { uid: NOBODY, gid } => gid >= FIRST_USER,
+            Self::User { uid: NOBODY, gid } => gid >= FIRST_USER || gid == USERS,
             Self::User { uid, .. } => uid >= FIRST_USER,
         }
     }

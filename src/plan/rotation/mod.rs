@@ -278,17 +278,19 @@ impl OnNode<'_> {
         let missing: Vec<Cert> = missing.cloned().collect();
         chain.extend(missing);
         // If the former CA's key is lost, only the new CA can sign from now on.
-        let is_damaged = self.authority.key.present().is_none()
-            && self.inventory.version(&self.authority.key_path).is_some();
+        let rule = self.profile.authority.get(&self.authority.id);
+        let old = self.inventory.version(&self.authority.key_path);
+        let is_empty =
+            old.is_some_and(|old| old.size == 0) && rule.is_some_and(|rule| !rule.external);
         let is_lost =
-            (self.authority.key == Observed::Absent || is_damaged) && !self.authority.external;
+            self.authority.key == Observed::Absent && !self.authority.external || is_empty;
         let new_key = successor.key.as_ref().filter(|_| is_lost);
         // The files of a worker can look like those of such a control plane.
         if new_key.is_some() && !key_is_lost {
             let hint = "name a directory that has only the .crt files; only for a control plane that lost the key: --key-is-lost";
             return Err(refusal(
                 self.authority,
-                "has no readable key on this node, which would get the new one",
+                "has no key on this node, which would get the new one",
                 hint,
             ));
         }

@@ -2,7 +2,7 @@
 //! otherwise the controller manager exits as soon as it gets its lease (kubernetes/kubernetes,
 //! `pkg/controller/certificates/signer/ca_provider.go`). So it needs a separate file while the others trust two CAs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::diagnose::finding::Finding;
@@ -77,9 +77,10 @@ pub(super) fn replace_certificate(
 ) -> Vec<(String, Replacement)> {
     let pem = new.first().map(Cert::to_pem).unwrap_or_default();
     let replacement = |path: &PathBuf| file(path, Source::Text(pem.clone()), "the new CA signs");
-    let named = separate_file(authority, inventory);
-    let paths = named.iter().chain(&authority.signing);
+    let mut paths = separate_files(authority, inventory);
+    paths.extend(authority.signing.iter().cloned());
     paths
+        .iter()
         .map(|path| (authority.id.clone(), replacement(path)))
         .collect()
 }
@@ -161,10 +162,12 @@ pub(in crate::plan) fn is_own_file(authority: &AuthorityState, path: &Path) -> b
     path == own_file(authority)
 }
 
-/// The separate signing file, which rescue-kit or an administrator created.
-fn separate_file(authority: &AuthorityState, inventory: &Inventory) -> Option<PathBuf> {
-    let mut paths = flags(inventory).into_iter().map(|(_, path)| path);
-    paths.find(|path| *path != authority.cert_path && authority.copies.contains(path))
+/// The separate signing files, which rescue-kit or an administrator created.
+fn separate_files(authority: &AuthorityState, inventory: &Inventory) -> BTreeSet<PathBuf> {
+    let paths = flags(inventory).into_iter().map(|(_, path)| path);
+    paths
+        .filter(|path| *path != authority.cert_path && authority.copies.contains(path))
+        .collect()
 }
 
 /// The flags that name the controller manager's signing certificates, and the paths.
