@@ -384,6 +384,29 @@ fn all_files_with_which_the_controller_manager_signs_get_the_new_ca() {
 }
 
 #[test]
+fn a_user_gets_no_key_of_the_new_ca_for_a_certificate_of_the_former_one() {
+    let setup = Setup::of("p256");
+    let shell = |script: &str| {
+        other(
+            "sh",
+            &["-ec", script],
+            &setup.node.path("/etc/kubernetes/pki"),
+        )
+        .exits(0)
+    };
+    shell(
+        "mkdir -p own ../../../kept; cp etcd/healthcheck-client.* ../../../kept; chown 1000 own
+        for end in crt key; do mv apiserver-etcd-client.$end own/$end; done
+        sed -i 's,pki/apiserver-etcd-client.,pki/own/,' ../manifests/kube-apiserver.yaml",
+    );
+    setup.rotate("ca", "trust").exits(0);
+    setup.rotate("ca", "sign").exits(0);
+    shell("for end in crt key; do install -o 1000 -m 600 ../../../kept/*.$end own/$end; done");
+    setup.rotate("ca", "sign").exits(0);
+    assert_eq!(shell("stat -c %u own/key").stdout, "0\n");
+}
+
+#[test]
 fn the_empty_signing_flags_of_an_external_ca_name_no_file() {
     let node = Node::real("p256", "fresh");
     let script = "cd etc/kubernetes; rm pki/ca.key; sed -i '/cluster-signing/s/=.*/=/' manifests/kube-controller-manager.yaml";

@@ -1,6 +1,7 @@
 //! Facts about a node, each with its origin, such as a flag in a manifest.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
@@ -91,6 +92,15 @@ impl Facts {
                 .first()
                 .filter(|fact| signs && fact.value.starts_with('/'))?;
             Some((flag, path.value.as_str()))
+        })
+    }
+
+    /// The same as pairs: the flag of the key, the path of the certificate and that of the key.
+    pub fn signing_pairs(&self) -> impl Iterator<Item = (&str, &Path, &Path)> {
+        self.signing_files().filter_map(|(flag, key)| {
+            let partner = format!("{}cert-file", flag.strip_suffix("key-file")?);
+            let (_, cert) = self.signing_files().find(|(flag, _)| *flag == partner)?;
+            Some((flag, Path::new(cert), Path::new(key)))
         })
     }
 

@@ -1,7 +1,6 @@
 //! Finds the files that flags name in a copied tree, and that their components could not use. On the running node, the components show
 //! that themselves.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::host::fs::StoreError;
@@ -60,32 +59,24 @@ pub(super) fn signers(
     authorities: &[AuthorityState],
     facts: &mut Facts,
 ) -> Result<(), StoreError> {
-    let files: BTreeMap<&str, &str> = facts.signing_files().collect();
     let mut found = Vec::new();
-    for (flag, key) in &files {
-        let partner = flag
-            .strip_suffix("key-file")
-            .map(|stem| format!("{stem}cert-file"));
-        let Some(cert) = partner.and_then(|flag| files.get(flag.as_str())) else {
+    for (flag, cert, key) in facts.signing_pairs() {
+        let own = match authorities.iter().find(|ca| ca.key_path == key) {
+            Some(ca) if ca.cert_path == cert || ca.key.present().is_none() => continue,
+            Some(ca) => ca.key.clone(),
+            None => match reader.glance(key)? {
+                Observed::Present((_, text)) => parsed_key(&text),
+                _ => continue,
+            },
+        };
+        let Observed::Present((_, certs)) = reader.glance(cert)? else {
             continue;
         };
-        let is_checked = |ca: &AuthorityState| {
-            ca.key_path == Path::new(key)
-                && (ca.cert_path == Path::new(cert) || ca.key.present().is_none())
-        };
-        if authorities.iter().any(is_checked) {
-            continue;
-        }
-        let (Observed::Present((_, certs)), Observed::Present((_, text))) = (
-            reader.glance(Path::new(cert))?,
-            reader.glance(Path::new(key))?,
-        ) else {
-            continue;
-        };
-        let (certs, own) = (parsed_certs(&certs), parsed_key(&text));
+        let certs = parsed_certs(&certs);
         let first = certs.present().and_then(|all| all.first());
         let public = own.present().map(|own| own.public);
         if first.is_none_or(|first| first.key.can_be_made() && public != Some(first.key_digest())) {
+            let (cert, key) = (cert.display(), key.display());
             found.push(format!(
                 "--{flag} of kube-controller-manager names {key}, which is not the key of {cert}"
             ));

@@ -461,13 +461,19 @@ fn copies_of_key(
             copies.push(path);
         }
     }
-    let named = facts
-        .signing_files()
-        .filter(|(flag, _)| flag.ends_with("-key-file"));
-    for path in named
-        .map(|(_, path)| Path::new(path))
-        .filter(|path| *path != ca.key_path && !ca.external)
-    {
+    for (_, cert, path) in facts.signing_pairs() {
+        // A rotation must replace both files of a pair, and no key that also signs tokens.
+        let is_replaced = cert == ca.cert_path || ca.copies.iter().any(|copy| copy == cert);
+        let mut flags = facts
+            .inputs()
+            .filter(|(.., fact)| Path::new(&fact.value) == path);
+        if path == ca.key_path
+            || ca.external
+            || !is_replaced
+            || flags.any(|(_, flag, _)| flag.starts_with("service-account-"))
+        {
+            continue;
+        }
         let Observed::Present((_, text)) = reader.glance(path)? else {
             continue;
         };

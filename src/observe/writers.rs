@@ -161,12 +161,16 @@ impl Writers<'_> {
         let is_user = rights.are_of_user() && running.clone().next().is_none();
         let is_admin = ids.iter().any(|id| profile.admin.contains(id));
         let of_etcd = ids.iter().all(|id| is_of_etcd(id, profile));
-        // The holder of an intermediate CA can sign what Kubernetes refuses, but a service must keep the keys of a company's certificates.
-        let fits = |cert: &Cert| source::is_subject(&cert.subject, &leaf.id, profile, facts);
-        let is_own = if of_etcd || !is_user && !is_admin && leaf.cert().is_some_and(fits) {
-            leaf.anchor.is_some() && leaf.pairs() == Some(true)
-        } else {
+        let is_own = if is_admin || is_user && !of_etcd {
+            // The holder of an intermediate CA can sign what Kubernetes refuses.
             is_proved(leaf, ca) && leaf.intermediates.is_empty()
+        } else {
+            // A service also keeps the key of what another trusted CA signed for it.
+            let fits = |cert: &Cert| {
+                of_etcd || source::is_subject(&cert.subject, &leaf.id, profile, facts)
+            };
+            let is_trusted = leaf.anchor.is_some() && leaf.pairs() == Some(true);
+            is_proved(leaf, ca) || !is_user && is_trusted && leaf.cert().is_some_and(fits)
         };
         if is_own {
             return false;
