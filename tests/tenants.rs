@@ -1278,15 +1278,10 @@ fn a_lost_ca_is_not_taken_from_the_secret_of_a_component() {
                 .replace("client-key-data", "username")
         },
     );
-    let lose = "import re; t = open('secrets.yaml').read(); a = [m for m in re.finditer(r' +ca.crt: .*\\n(?= +ca.key)', t)][0]
-open('secrets.yaml', 'w').write(t[:a.start()] + t[a.end():])";
-    other("python3", &["-c", lose], &node.root).exits(0);
-    let said = node.run(&["inspect"]).exits(3).prints("RK0103");
-    assert!(
-        !said.stdout.contains("out of /tenant-scheduler"),
-        "{}",
-        said.stdout
-    );
+    edit_value(&node, "tenant-ca/ca.crt", |_| String::new());
+    let findings = node.json(&["inspect"])["findings"].to_string();
+    assert!(findings.contains("RK0103"), "{findings}");
+    assert!(!findings.contains("take it out of"), "{findings}");
 }
 
 /// Kamaji has no rotation whose last phase would remove it.

@@ -165,12 +165,12 @@ impl Writers<'_> {
             // The holder of an intermediate CA can sign what Kubernetes refuses.
             is_proved(leaf, ca) && leaf.intermediates.is_empty()
         } else {
-            // A service also keeps the key of what another trusted CA signed for it.
-            let fits = |cert: &Cert| {
-                of_etcd || source::is_subject(&cert.subject, &leaf.id, profile, facts)
-            };
+            // A service also keeps the key of what another trusted CA signed for it. A company's intermediate CA has its own subjects.
+            let fits = |cert: &Cert| source::is_subject(&cert.subject, &leaf.id, profile, facts);
+            let is_for_it =
+                of_etcd || !leaf.intermediates.is_empty() || leaf.cert().is_some_and(fits);
             let is_trusted = leaf.anchor.is_some() && leaf.pairs() == Some(true);
-            is_proved(leaf, ca) || !is_user && is_trusted && leaf.cert().is_some_and(fits)
+            is_proved(leaf, ca) || !is_user && is_trusted && is_for_it
         };
         if is_own {
             return false;
