@@ -1275,10 +1275,11 @@ fn a_lost_ca_is_not_taken_from_the_secret_of_a_component() {
         "tenant-scheduler-kubeconfig/scheduler.conf",
         |text| {
             text.replace("client-certificate-data", "token")
-                .replace("client-key-data", "username")
+                .replace("client-key-data", "as")
         },
     );
-    edit_value(&node, "tenant-ca/ca.crt", |_| String::new());
+    let lose = ["-i", "0,/ ca.crt: /{//d}", "secrets.yaml"];
+    other("sed", &lose, &node.root).exits(0);
     let findings = node.json(&["inspect"])["findings"].to_string();
     assert!(findings.contains("RK0103"), "{findings}");
     assert!(!findings.contains("take it out of"), "{findings}");
