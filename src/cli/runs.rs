@@ -71,7 +71,7 @@ pub(super) fn runs(context: &Context, command: &Runs) -> Result<Exit, Failure> {
                         "{run} keeps its keys, if any: unfinished, unreadable or of another node\n"
                     ));
                 }
-                if restore::has_created(&target)? {
+                if restore::has_backups_without_run(&target)? {
                     stdout(
                         "the backups of `backup create` keep their keys until you delete them\n",
                     );

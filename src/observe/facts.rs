@@ -482,15 +482,11 @@ pub(super) fn from_secrets(
 }
 
 /// Adds the servers that kubeconfigs name. They become names of the API server, so those that an account can change do not count.
-pub(super) fn from_kubeconfigs(
-    credentials: &[CredentialState],
-    has_other: impl Fn(&Path) -> bool,
-    facts: &mut Facts,
-) {
+pub(super) fn from_kubeconfigs(credentials: &[CredentialState], facts: &mut Facts) {
     for credential in credentials {
         if let Some(kubeconfig) = &credential.kubeconfig
             && let Some(server) = &kubeconfig.server
-            && !has_other(credential.path())
+            && !kubeconfig.is_changeable
             // It would be read as a list, of any length.
             && !server.contains(',')
         {

@@ -14,8 +14,6 @@ pub use live::Depth;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use zeroize::Zeroizing;
-
 use crate::host::fs::StoreError;
 use crate::host::fs::disk::Disk;
 use crate::host::systemd;
@@ -140,8 +138,8 @@ pub fn observe(
         &credentials,
         &mut authorities,
     )?;
-    let has_other = |file: &Path| has_other_writer(file, &credentials, writers, profile);
-    facts::from_kubeconfigs(&credentials, has_other, &mut facts);
+    mark_changeable_kubeconfigs(&mut credentials, writers, profile);
+    facts::from_kubeconfigs(&credentials, &mut facts);
     facts::node_name(&credentials, |one| writers.is_roots(one), &mut facts);
     for credential in credentials.iter_mut().filter(|one| one.signer.is_empty()) {
         find_signer(credential, &authorities, writers);
@@ -230,7 +228,7 @@ fn judge_writers(
         )
     });
     let groups: BTreeMap<_, _> = groups.collect();
-    for leaf in credentials.iter_mut() {
+    for leaf in credentials {
         (leaf.signed, leaf.anchor, leaf.intermediates) = signed(leaf, &leaf.signer, authorities);
         let Some(ca) = authorities.iter().find(|ca| ca.id == leaf.signer) else {
             continue;
@@ -245,6 +243,13 @@ fn judge_writers(
             .or_else(|| writers.chosen(leaf, ca, reader, profile));
         leaf.chosen = chosen.or_else(|| writers.borrowed(leaf, ca, key_owner, known));
     }
+}
+
+fn mark_changeable_kubeconfigs(
+    credentials: &mut [CredentialState],
+    writers: Writers,
+    profile: &Profile,
+) {
     for index in 0..credentials.len() {
         let path = credentials[index].kubeconfig.as_ref().map(|one| &one.path);
         let has_other =
@@ -333,22 +338,8 @@ fn authorities(
 /// Why a component could not sign with the key of a CA that rescue-kit can read.
 fn flaw_of_key(text: &[u8]) -> Option<&'static str> {
     let key = PrivateKey::from_pem(text).ok()?;
-    // Go skips whatever stands before and behind the key.
-    let is_mark = |line: &&[u8]| {
-        let line = String::from_utf8_lossy(line);
-        let is_comment = line.trim_start().starts_with('#') && !line.trim_end().contains('\r');
-        line.contains("PRIVATE KEY-----") && !is_comment
-    };
-    let lines: Vec<&[u8]> = text.split_inclusive(|byte| *byte == b'\n').collect();
-    let own = match (
-        lines.iter().position(is_mark),
-        lines.iter().rposition(is_mark),
-    ) {
-        (Some(first), Some(last)) => &lines[first..=last],
-        _ => &lines,
-    };
-    let own = Zeroizing::new(own.concat());
-    flaw_of_label(&key, text).or_else(|| (!pem::is_read_by_go(&own)).then_some(FORM))
+    flaw_of_label(&key, text)
+        .or_else(|| (!pem::is_read_by_go(pem::lines_of_key(text))).then_some(FORM))
 }
 
 /// Finds further copies of the CA certificates in the files that flags, kubeconfigs and the profile name.
@@ -403,7 +394,8 @@ fn copies(
                     || ETCD_CAS.contains(&authority.id.as_str()) && is_only_for_etcd(&path, facts))
         };
         for authority in authorities.iter_mut().filter(holds) {
-            if is_known_file(reader, writers.owner, authority, &path)? {
+            let known = (&authority.cert_path, &authority.copies[..]);
+            if is_known_file(reader, writers.owner, known, &path)? {
                 continue;
             }
             authority.copies.push(path.clone());
@@ -449,15 +441,18 @@ fn copies_of_key(
     known: Vec<PathBuf>,
     facts: &Facts,
 ) -> Result<Vec<PathBuf>, StoreError> {
-    let own = ca.cert().map(Cert::key_digest);
+    let is_own = |key: &KeyFacts| {
+        ca.cert()
+            .is_some_and(|cert| cert.key_digest() == key.public)
+    };
     let mut copies = Vec::new();
     for path in known {
         // A rotation gives the new key also to the copies that were lost with the former one.
         let copy = reader.key(&path)?;
-        if copy.present().map_or_else(
-            || ca.key.present().is_none(),
-            |copy| Some(copy.public) == own,
-        ) {
+        if copy
+            .present()
+            .map_or_else(|| ca.key.present().is_none(), is_own)
+        {
             copies.push(path);
         }
     }
@@ -477,14 +472,9 @@ fn copies_of_key(
         let Observed::Present((_, text)) = reader.glance(path)? else {
             continue;
         };
-        let real = reader.real(path, writers.owner)?;
-        let mut is_new = parsed_key(&text)
-            .present()
-            .is_some_and(|key| Some(key.public) == own);
-        for other in copies.iter().chain([&ca.key_path]) {
-            is_new &= reader.real(other, writers.owner)? != real;
-        }
-        if is_new {
+        if parsed_key(&text).present().is_some_and(is_own)
+            && !is_known_file(reader, writers.owner, (&ca.key_path, &copies), path)?
+        {
             // A plan may replace this copy, so record its version.
             reader.bytes(path)?;
             copies.push(path.to_path_buf());
@@ -493,15 +483,15 @@ fn copies_of_key(
     Ok(copies)
 }
 
-/// Whether a path is a second name of a CA's file or of one of its copies, as with `pki` and `ssl` of kubespray.
+/// Whether a path is a second name of one of a CA's files, as with `pki` and `ssl` of kubespray.
 fn is_known_file(
     reader: &Reader,
     owner: u32,
-    ca: &AuthorityState,
+    (own, copies): (&PathBuf, &[PathBuf]),
     path: &Path,
 ) -> Result<bool, StoreError> {
     let real = reader.real(path, owner)?;
-    for known in ca.copies.iter().chain([&ca.cert_path]) {
+    for known in copies.iter().chain([own]) {
         if reader.real(known, owner)? == real {
             return Ok(true);
         }
@@ -892,24 +882,19 @@ fn flaw(reader: &Reader, credential: &CredentialState, profile: &Profile) -> Opt
     }
     let wanted = template::usages(&rule.create.template).iter();
     let wanted: Vec<&Usage> = wanted.filter(|usage| usage.is_extended()).collect();
-    let has = |usage: &Usage| {
-        let mut own = cert.extended_usages.iter();
-        own.any(|name| name == usage.rfc_name())
-    };
-    let serves_all = cert.extended_usages.is_empty() || has(&Usage::Any);
     // Some CAs give a server that is also a client only the usage of a server, and most of it works. Without names, it is a client.
     let is_other = if wanted.contains(&&Usage::ClientAuth) && rule.san.require.is_empty() {
-        !has(&Usage::ClientAuth)
+        !cert.allows(Usage::ClientAuth)
     } else if wanted.contains(&&Usage::ServerAuth) {
-        !has(&Usage::ServerAuth)
+        !cert.allows(Usage::ServerAuth)
     } else {
-        !wanted.is_empty() && !wanted.into_iter().any(has)
+        !wanted.is_empty() && !wanted.into_iter().any(|usage| cert.allows(*usage))
     };
     let usages = || format!("may only be used for {}", cert.extended_usages.join(", "));
     // A program reads the whole file.
     let mut all = credential.chain.present()?.iter();
     let flaw = all.find_map(Cert::flaw);
-    flaw.or_else(|| (is_other && !serves_all).then(usages))
+    flaw.or_else(|| is_other.then(usages))
 }
 
 fn wanted(names: &mut Vec<WantedName>, value: &str, why: &str) {

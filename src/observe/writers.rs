@@ -183,27 +183,22 @@ impl Writers<'_> {
             && (profile.with_role(Role::Etcd).is_some_and(reads)
                 || self.decides(key, &ca.cert_path));
         if is_reader || keeps_etcd {
-            // The first account on a path hides those behind it. The group of a service is its own.
+            // `rights` names only the first account on the path; a second one may follow. A system group counts as that of the service.
             let is_second = |other: Rights| match other {
                 Rights::User { uid: NOBODY, .. } => other.are_of_user(),
                 Rights::User { uid, .. } => uid != self.owner,
                 Rights::Own => false,
             };
-            return self.exchangers(key, uid).any(is_second);
+            return self.writers_of_directories(key, uid).any(is_second);
         }
         let is_embedded = matches!(leaf.placement, Placement::Embedded { .. });
-        // Otherwise, root has given the file to that account.
-        (is_user || is_admin) && !is_embedded || self.has_other_directory(key)
-    }
-
-    /// Whether another account than root can exchange a file.
-    fn has_other_directory(self, file: &Path) -> bool {
-        self.exchangers(file, self.owner)
-            .any(|rights| rights != Rights::Own)
+        // If only root can change the directory, root has given the file to that account.
+        let mut others = self.writers_of_directories(key, self.owner);
+        (is_user || is_admin) && !is_embedded || others.any(|rights| rights != Rights::Own)
     }
 
     /// Who, besides root and `trusted`, can change the directory of a path, and that of the file to which it leads.
-    fn exchangers(self, file: &Path, trusted: u32) -> impl Iterator<Item = Rights> {
+    fn writers_of_directories(self, file: &Path, trusted: u32) -> impl Iterator<Item = Rights> {
         let real = self.disk.real_path(file).unwrap_or_default();
         let rights = |file: &Path| self.disk.rights_to_add(file.parent()?, trusted).ok();
         let both = [rights(file), real.as_deref().and_then(rights)];
@@ -219,7 +214,7 @@ impl Writers<'_> {
         if group.len() < 2 || group.iter().all(|leaf| is_of_etcd(&leaf.id, profile)) {
             return None;
         }
-        // The account of all their components has all of them anyway.
+        // An account as which the components of all these credentials run can read their keys anyway.
         let has_all = |uid| {
             group.iter().all(|leaf| {
                 let mut readers = profile
@@ -232,7 +227,10 @@ impl Writers<'_> {
         let is_foreign = |rights| matches!(rights, Rights::User { uid, .. } if !has_all(uid));
         let files: BTreeSet<&Path> = group.iter().map(|leaf| cert_file(leaf)).collect();
         let mut links = files.iter().copied().filter(|_| files.len() > 1);
-        let link = links.find(|file| self.exchangers(file, self.owner).any(is_foreign));
+        let link = links.find(|file| {
+            self.writers_of_directories(file, self.owner)
+                .any(is_foreign)
+        });
         let mut kubeconfigs = group
             .iter()
             .filter_map(|leaf| Some(leaf.kubeconfig.as_ref()?.path.as_path()));
@@ -333,7 +331,7 @@ impl Writers<'_> {
     }
 }
 
-/// Whether the layout has a credential signed by a CA of etcd.
+/// Whether, by the layout, a CA of etcd signs this credential.
 fn is_of_etcd(id: &str, profile: &Profile) -> bool {
     let rule = profile.credential.get(id);
     rule.is_some_and(|rule| ETCD_CAS.contains(&rule.signer.as_str()))

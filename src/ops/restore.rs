@@ -155,7 +155,7 @@ pub fn backups(target: &Target) -> Result<Vec<Kept>, RescueError> {
 }
 
 /// Whether the state directory has backups of `backup create`, which belong to no run.
-pub fn has_created(target: &Target) -> Result<bool, StoreError> {
+pub fn has_backups_without_run(target: &Target) -> Result<bool, StoreError> {
     Ok(!target.state.list(&backups_dir(target))?.is_empty())
 }
 

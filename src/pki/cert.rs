@@ -271,6 +271,13 @@ impl Cert {
             self.unreadable.push(oid::dotted(extension.oid.as_bytes()));
         }
     }
+
+    /// Whether the certificate may be used for an extended usage. One that names none may be used for all.
+    pub fn allows(&self, usage: extension::Usage) -> bool {
+        let allowing = [usage, extension::Usage::Any].map(extension::Usage::rfc_name);
+        let mut own = self.extended_usages.iter();
+        self.extended_usages.is_empty() || own.any(|name| allowing.contains(&name.as_str()))
+    }
 }
 
 /// The extensions that [`Cert`] has a field for.

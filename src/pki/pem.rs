@@ -76,7 +76,6 @@ pub fn is_read_by_go(text: &[u8]) -> bool {
     if str::from_utf8(text).is_ok_and(|text| !text.contains("-----")) {
         return true;
     }
-    let has = |line: &[u8], part: &[u8]| line.windows(part.len()).any(|window| window == part);
     // Go and openssl find no mark in a comment, unless a CR or the size of openssl's buffer ends that line.
     let is_comment =
         |line: &[u8]| line.starts_with(b"#") && line.len() < 200 && !line.contains(&b'\r');
@@ -105,6 +104,25 @@ pub fn is_read_by_go(text: &[u8]) -> bool {
         }
         !is_inside || line.iter().all(is_coded)
     })
+}
+
+/// The lines from the first mark of a private key to the last, or the whole text without one. Go skips what stands before and behind them.
+pub fn lines_of_key(text: &[u8]) -> &[u8] {
+    let (mut first, mut last, mut end) = (None, text.len(), 0);
+    for line in text.split_inclusive(|byte| *byte == b'\n') {
+        let is_comment =
+            line.trim_ascii_start().starts_with(b"#") && !line.trim_ascii_end().contains(&b'\r');
+        if has(line, b"PRIVATE KEY-----") && !is_comment {
+            first.get_or_insert(end);
+            last = end + line.len();
+        }
+        end += line.len();
+    }
+    &text[first.unwrap_or(0)..last]
+}
+
+fn has(line: &[u8], part: &[u8]) -> bool {
+    line.windows(part.len()).any(|window| window == part)
 }
 
 /// Whether openssl and `GnuTLS` find the same blocks as [`blocks`]. The first skips what Go skips, and would also read DER before them.

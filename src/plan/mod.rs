@@ -612,7 +612,7 @@ fn meta_plan(
             .is_some_and(|old| old.key.present().is_none());
     let is_unproved_key = parts
         .iter()
-        .any(|(slot, _)| matches!(slot, Slot::Key | Slot::ClientKey | Slot::Pem))
+        .any(|(slot, _)| matches!(slot, Slot::Key | Slot::Pem))
         && inventory
             .credential(credential)
             .is_some_and(|old| old.key_may_be_planted);

@@ -14,7 +14,7 @@ use crate::node::inventory::{
 use crate::node::profile::{Credential, Profile, source};
 use crate::node::template;
 use crate::pki::cert::Cert;
-use crate::pki::cert_template::{Template, Usage};
+use crate::pki::cert_template::Template;
 use crate::pki::key::{KeyAlgorithm, KeyForm};
 use crate::pki::name::quoted_path;
 use crate::pki::name::{Attribute, quoted};
@@ -338,19 +338,11 @@ fn vouched(
     });
     // A flawed certificate gets the layout's usages, so a mere server can become a login, and a client a server.
     let is_sound = is_sound(credential, inventory);
-    let lacks = |usage: &Usage| {
-        let has = |usage: &Usage| {
-            old.extended_usages
-                .iter()
-                .any(|own| own == usage.rfc_name())
-        };
-        usage.is_extended() && !(old.extended_usages.is_empty() || has(usage) || has(&Usage::Any))
-    };
     let rules = inventory
         .sharing(credential)
         .filter_map(|one| profile.credential.get(&one.id));
     let mut usages = rules.flat_map(|rule| template::usages(&rule.create.template));
-    let gets_usage = !is_sound && usages.any(lacks);
+    let gets_usage = !is_sound && usages.any(|usage| usage.is_extended() && !old.allows(*usage));
     let fits = source::is_subject(&old.subject, &credential.id, profile, &inventory.facts);
     // The layout has no subject for a certificate that only a flag names, and that of a mere server logs nobody in.
     let is_server = profile
@@ -359,7 +351,6 @@ fn vouched(
         .is_some_and(|rule| rule.signer.is_empty())
         && is_sound
         && old.extended_usages == ["serverAuth"];
-    // Where there is no administrator's credential, the names of other servers are worth something.
     // In the phase sign, `key` is the new one already.
     let former = authority.and_then(|authority| authority.old_key);
     let is_reissued = policy
@@ -369,6 +360,7 @@ fn vouched(
         && former.is_some_and(|key| credential.is_signed_by(key))
         && credential.pairs() == Some(true)
         && !gets_usage;
+    // Where there is no administrator's credential, the names of other servers are worth something.
     let is_limited = inventory.scope == Scope::Files && profile.admin.is_empty() && !is_reissued
         || authority.is_some_and(|ca| ca.is_shared(inventory));
     let is_renewal =
@@ -429,7 +421,7 @@ fn refuse_choice_of_others(
 ) -> Result<(), Finding> {
     let mut of_file = inventory.sharing(credential);
     let (why, hint) = match of_file.find_map(|one| one.chosen.as_ref()) {
-        None if !would_adopt_kubeconfig(credential, inventory) => return Ok(()),
+        None if !would_give_kubeconfig_to_root(credential, inventory) => return Ok(()),
         None => (
             "needs a new key, but another account may have written that file, and its content does not show that it had the former key".to_owned(),
             "check what that file says, and replace it by a copy that only root can change, also by its directories",
@@ -470,7 +462,7 @@ fn refuse_choice_of_others(
 }
 
 /// Whether a kubeconfig would have to be closed to an account that can change it. Its text would then count as root's.
-fn would_adopt_kubeconfig(credential: &CredentialState, inventory: &Inventory) -> bool {
+fn would_give_kubeconfig_to_root(credential: &CredentialState, inventory: &Inventory) -> bool {
     let (Placement::Embedded { kubeconfig }, Some(state)) =
         (&credential.placement, &credential.kubeconfig)
     else {
