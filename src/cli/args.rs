@@ -319,7 +319,7 @@ pub struct Selection {
     /// Validity of new certificates [default: 365d]
     #[arg(long, value_name = "DURATION", env = "RESCUE_KIT_VALIDITY")]
     pub validity: Option<String>,
-    /// Generate new keys, or reuse the old ones
+    /// Generate new keys, or reuse those that no other account may have exchanged
     #[arg(
         long,
         value_name = "CHOICE",

@@ -440,7 +440,7 @@ fn taken_key(credential: &CredentialState, inventory: &Inventory) -> Option<Stri
         && !inventory.signs_tokens(credential);
     is_taken.then(|| {
         format!(
-            "gets a new key with the layout's owner and mode, because another account may have exchanged {}",
+            "gets a new key with the owner and mode of a new file, because another account may have exchanged {}",
             quoted_path(path)
         )
     })

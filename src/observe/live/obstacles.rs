@@ -78,7 +78,7 @@ fn signer(access: &Access, obstacles: &mut Vec<Obstacle>) {
             let text = format!(
                 "{key} is missing: kube-controller-manager is configured to sign with it, and exits as soon as it gets its lease"
             );
-            let hint = "where the CA's key is elsewhere by policy, take --cluster-signing-cert-file and --cluster-signing-key-file out of its manifest, as kubeadm does";
+            let hint = "where the CA's key is elsewhere by policy, take each --cluster-signing flag that names a certificate or key out of its manifest";
             push(obstacles, ObstacleKind::Signer, key, text, hint);
         }
     }
