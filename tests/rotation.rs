@@ -426,6 +426,73 @@ fn a_signing_file_that_does_not_fit_the_key_is_named() {
         .prints("which is not the key of");
 }
 
+/// A node whose controller manager signs with the copies `s.crt` and `s.key`, after a script has run in `pki`.
+fn with_signing_files(script: &str) -> Setup {
+    let setup = Setup::of("p256");
+    let script = format!(
+        r"cp ca.crt s.crt; cp ca.key s.key; sed -i '/cluster-signing/s,pki/ca,pki/s,' ../manifests/kube-controller-manager.yaml; {script}"
+    );
+    let pki = setup.node.path("/etc/kubernetes/pki");
+    other("sh", &["-ec", &script], &pki).exits(0);
+    setup
+}
+
+#[test]
+fn signing_files_that_the_controller_manager_cannot_read_are_named() {
+    for (script, words) in [
+        ("sed -i 's/^/ /' s.key", "s.key, which has a form"),
+        (
+            "sed -i 's/^/ /' s.crt",
+            "but /etc/kubernetes/pki/s.crt has a form",
+        ),
+        ("cat etcd/ca.crt >>s.crt", "more than one certificate"),
+    ] {
+        let node = with_signing_files(script).node;
+        node.run(&["verify"]).prints(words);
+    }
+}
+
+#[test]
+fn a_signing_key_that_does_not_fit_fails_the_cold_start() {
+    let node = with_signing_files("cp etcd/ca.key s.key").node;
+    node.run(&["verify", "--cold-start"]).exits(3);
+}
+
+#[test]
+fn a_rotation_replaces_no_key_that_also_signs_tokens() {
+    for name in ["s", "ca"] {
+        let setup = with_signing_files(&format!(
+            "openssl pkey -in ca.key -pubout >sa.pub; sed -i 's,pki/sa.key,pki/{name}.key,' ../manifests/*"
+        ));
+        setup
+            .rotate("ca", "trust")
+            .exits(5)
+            .says("also uses for tokens");
+        let hint = format!(
+            "cp {name}.key sa.key; sed -i '/service-account/s,pki/{name}.key,pki/sa.key,' ../manifests/*"
+        );
+        let pki = setup.node.path("/etc/kubernetes/pki");
+        other("sh", &["-ec", &hint], &pki).exits(0);
+        for phase in ["trust", "sign", "drop"] {
+            setup.rotate("ca", phase).exits(0);
+        }
+        setup.node.run(&["verify"]).exits(0).prints("in order");
+    }
+}
+
+#[test]
+fn a_ca_signs_although_a_damaged_certificate_follows_its_key() {
+    let node = Node::real("p256", "expired");
+    let pki = node.path("/etc/kubernetes/pki");
+    other("sh", &["-ec", "head -n 3 ca.crt >>ca.key"], &pki).exits(0);
+    let [cert, key] = ["ca.crt", "ca.key"].map(|name| pki.join(name).display().to_string());
+    cases::judge(&[
+        "verify", "-ca", &cert, "-cert", &cert, "-key", &key, "-usage", "client",
+    ])
+    .exits(0);
+    node.run(&["run", "--yes"]).exits(0).prints("in order");
+}
+
 #[test]
 fn the_disk_of_an_etcd_machine_keeps_its_names_in_a_rotation_and_is_told_which_it_loses() {
     let setup = Setup::bare("p256");

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// The key of sentences about files that flags name, and that their components cannot use.
 pub const UNUSABLE: &str = "unusable";
+/// The key of sentences about the separate files with which the controller manager signs, if it cannot use them.
+pub const UNUSABLE_SIGNER: &str = "unusable-signer";
 /// The key of configuration files that another account can change, and by which it could choose the files that a run replaces.
 pub const CHANGEABLE: &str = "changeable";
 /// The key of the units for which systemd did not name the process, so that flags may be missing. `why` is the error.
@@ -95,7 +97,13 @@ impl Facts {
         })
     }
 
-    /// The same as pairs: the flag of the key, the path of the certificate and that of the key.
+    /// Those of them that name certificates.
+    pub fn signing_certs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.signing_files()
+            .filter(|(flag, _)| flag.ends_with("-cert-file"))
+    }
+
+    /// The signing files as pairs: the flag of the key, the path of the certificate and that of the key.
     pub fn signing_pairs(&self) -> impl Iterator<Item = (&str, &Path, &Path)> {
         self.signing_files().filter_map(|(flag, key)| {
             let partner = format!("{}cert-file", flag.strip_suffix("key-file")?);

@@ -1,15 +1,16 @@
-//! Finds the files that flags name in a copied tree, and that their components could not use. On the running node, the components show
-//! that themselves.
+//! Finds the files that flags name, and that their components could not use. On the running node, the components show most of that
+//! themselves.
 
 use std::path::{Path, PathBuf};
 
 use crate::host::fs::StoreError;
-use crate::node::facts::{Facts, UNUSABLE};
+use crate::node::facts::{Facts, UNUSABLE, UNUSABLE_SIGNER};
 use crate::node::inventory::{AuthorityState, CredentialState};
 use crate::node::location::Observed;
 use crate::observe::reader::{Reader, parsed_certs, parsed_key};
+use crate::observe::{FORM, flaw_of_key};
 use crate::pki::cert::Cert;
-use crate::pki::{chain, crypto};
+use crate::pki::{chain, crypto, pem};
 
 /// Flags that name the CAs which a component trusts, each with a certificate that the component must accept.
 const TRUST: [(&str, &str, &str); 5] = [
@@ -53,7 +54,8 @@ pub(super) fn missing(
     Ok(())
 }
 
-/// Adds the keys that do not fit the certificate with which the controller manager signs. The files of a CA have checks of their own.
+/// Adds the pairs of files with which the controller manager cannot sign. It reads them only when it gets its lease, so a running one does
+/// not show that. The files of a CA have checks of their own.
 pub(super) fn signers(
     reader: &Reader,
     authorities: &[AuthorityState],
@@ -61,29 +63,40 @@ pub(super) fn signers(
 ) -> Result<(), StoreError> {
     let mut found = Vec::new();
     for (flag, cert, key) in facts.signing_pairs() {
-        let own = match authorities.iter().find(|ca| ca.key_path == key) {
+        let (own, flaw) = match authorities.iter().find(|ca| ca.key_path == key) {
             Some(ca) if ca.cert_path == cert || ca.key.present().is_none() => continue,
-            Some(ca) => ca.key.clone(),
+            Some(ca) => (ca.key.clone(), None),
             None => match reader.glance(key)? {
-                Observed::Present((_, text)) => parsed_key(&text),
+                Observed::Present((_, text)) => (parsed_key(&text), flaw_of_key(&text)),
                 _ => continue,
             },
         };
-        let Observed::Present((_, certs)) = reader.glance(cert)? else {
+        let Observed::Present((_, text)) = reader.glance(cert)? else {
             continue;
         };
-        let certs = parsed_certs(&certs);
-        let first = certs.present().and_then(|all| all.first());
+        let certs = parsed_certs(&text);
+        let certs = certs.present().map_or(&[][..], Vec::as_slice);
         let public = own.present().map(|own| own.public);
-        if first.is_none_or(|first| first.key.can_be_made() && public != Some(first.key_digest())) {
-            let (cert, key) = (cert.display(), key.display());
-            found.push(format!(
-                "--{flag} of kube-controller-manager names {key}, which is not the key of {cert}"
-            ));
-        }
+        let fits = |cert: &Cert| !cert.key.can_be_made() || public == Some(cert.key_digest());
+        let is_separate = authorities.iter().all(|ca| ca.cert_path != cert);
+        let (cert, key) = (cert.display(), key.display());
+        let why = match (certs, flaw) {
+            (_, Some(flaw)) => format!("which {flaw}"),
+            _ if !certs.first().is_some_and(fits) => format!("which is not the key of {cert}"),
+            ([_, _, ..], _) if is_separate => format!("but {cert} holds more than one certificate"),
+            _ if is_separate && !pem::is_read_by_go(&text) => format!("but {cert} {FORM}"),
+            _ => continue,
+        };
+        found.push(format!(
+            "--{flag} of kube-controller-manager names {key}, {why}"
+        ));
     }
     for text in found {
-        facts.add(UNUSABLE, text, "the flags of kube-controller-manager");
+        facts.add(
+            UNUSABLE_SIGNER,
+            text,
+            "the flags of kube-controller-manager",
+        );
     }
     Ok(())
 }

@@ -171,9 +171,9 @@ pub fn observe(
     let known = reader.paths();
     let changeable = writers.changeable(&reader, &known, &facts);
     add_changeable(changeable.iter().chain(&look.changeable), &mut facts);
+    inputs::signers(&reader, &authorities, &mut facts)?;
     if !disk.is_live() {
         inputs::missing(&reader, &profile.anchor, &known, &mut facts)?;
-        inputs::signers(&reader, &authorities, &mut facts)?;
         inputs::other_cas(&reader, &authorities, &credentials, &mut facts)?;
     }
     let clock = clock::facts(disk, look, &reader, &authorities, &credentials, &facts)?;
@@ -457,16 +457,9 @@ fn copies_of_key(
         }
     }
     for (_, cert, path) in facts.signing_pairs() {
-        // A rotation must replace both files of a pair, and no key that also signs tokens.
+        // A rotation must replace both files of a pair.
         let is_replaced = cert == ca.cert_path || ca.copies.iter().any(|copy| copy == cert);
-        let mut flags = facts
-            .inputs()
-            .filter(|(.., fact)| Path::new(&fact.value) == path);
-        if path == ca.key_path
-            || ca.external
-            || !is_replaced
-            || flags.any(|(_, flag, _)| flag.starts_with("service-account-"))
-        {
+        if path == ca.key_path || ca.external || !is_replaced {
             continue;
         }
         let Observed::Present((_, text)) = reader.glance(path)? else {
@@ -1005,8 +998,11 @@ fn flaw_for_tokens(text: &[u8]) -> Option<&'static str> {
 fn flaw_of_label(key: &PrivateKey, text: &[u8]) -> Option<&'static str> {
     let own = pem::blocks(key.to_pem().as_bytes()).ok()?.pop()?;
     let is_own = |block: &pem::Block| block.tag == own.tag && block.der == own.der;
-    (!pem::blocks(text).ok()?.iter().any(is_own))
-        .then_some("has a PEM label that does not fit its content")
+    (!pem::blocks(pem::lines_of_key(text))
+        .ok()?
+        .iter()
+        .any(is_own))
+    .then_some("has a PEM label that does not fit its content")
 }
 
 /// The file with the key pair's public key. The API server may accept further keys in other files.

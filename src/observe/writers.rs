@@ -197,10 +197,15 @@ impl Writers<'_> {
         (is_user || is_admin) && !is_embedded || others.any(|rights| rights != Rights::Own)
     }
 
-    /// Who, besides root and `trusted`, can change the directory of a path, and that of the file to which it leads.
+    /// Who, besides root, the layout's owner and `trusted`, can change the directory of a path, and that of the file to which it leads.
     fn writers_of_directories(self, file: &Path, trusted: u32) -> impl Iterator<Item = Rights> {
         let real = self.disk.real_path(file).unwrap_or_default();
-        let rights = |file: &Path| self.disk.rights_to_add(file.parent()?, trusted).ok();
+        let trusted = [trusted, self.owner];
+        let rights = |file: &Path| {
+            self.disk
+                .rights_to_add_besides(file.parent()?, trusted)
+                .ok()
+        };
         let both = [rights(file), real.as_deref().and_then(rights)];
         both.into_iter().map(|one| one.unwrap_or(Rights::ANYBODY))
     }

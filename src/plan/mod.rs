@@ -878,7 +878,11 @@ impl Draft {
             let mut commits = self.phases.commit.iter();
             if let Some(other) = commits.find(|commit| commit.at == at) {
                 // Two kubeconfigs can be one file, in which the CA is replaced once.
-                if other.parts != parts {
+                if other.parts != parts && other.credential == credential {
+                    let text = format!("{credential} would need {at} for two different contents");
+                    let remedy = "keep each certificate and each key in a file of its own";
+                    self.refuse(Code::Mismatch, credential, text, Remedy::from(remedy));
+                } else if other.parts != parts {
                     let text = format!(
                         "{credential} and {} have the same file, {at}, but not the same certificate",
                         other.credential

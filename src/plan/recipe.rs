@@ -5,6 +5,8 @@
 
 use serde_json::json;
 
+use std::path::Path;
+
 use crate::diagnose::defect;
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
@@ -419,6 +421,12 @@ fn refuse_choice_of_others(
     credential: &CredentialState,
     inventory: &Inventory,
 ) -> Result<(), Finding> {
+    let named = |file: &Path| {
+        if file == credential.path() {
+            return "that file".to_owned();
+        }
+        quoted_path(file)
+    };
     let mut of_file = inventory.sharing(credential);
     let (why, hint) = match of_file.find_map(|one| one.chosen.as_ref()) {
         None if !would_give_kubeconfig_to_root(credential, inventory) => return Ok(()),
@@ -428,8 +436,8 @@ fn refuse_choice_of_others(
         ),
         Some(Chosen::Link(file)) => (
             format!(
-                "shares its certificate with another credential by way of {}, which another account can change",
-                quoted_path(file)
+                "shares its certificate with another credential, and another account can change {}",
+                named(file)
             ),
             "give each a file of its own, or let only root change these files and their directories",
         ),
@@ -443,7 +451,7 @@ fn refuse_choice_of_others(
         Some(Chosen::Subject(file)) => (
             format!(
                 "has another subject than the layout gives it, and another account can change {}",
-                quoted_path(file)
+                named(file)
             ),
             "replace that file by a copy that only root can change, also by its directories, and check that the copy has the component's own certificate",
         ),

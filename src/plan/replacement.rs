@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::node::inventory::{CredentialState, Inventory, Placement};
 use crate::node::location::{Observed, Place};
+use crate::node::passwd::FIRST_USER;
 use crate::node::profile::Profile;
 use crate::pki::utc::Utc;
 use crate::plan::recipe;
@@ -168,7 +169,8 @@ impl Issued<'_> {
         let users = users.filter(|uid| ![0, u32::MAX].contains(uid));
         let users: BTreeSet<u32> = users.collect();
         match (self.inventory.owner, users.first()) {
-            (Some((0, gid)), Some(uid)) if users.len() == 1 => Some((*uid, gid)),
+            // A user who works on his own copy cannot give files away.
+            (Some((..FIRST_USER, gid)), Some(uid)) if users.len() == 1 => Some((*uid, gid)),
             (owner, _) => owner,
         }
     }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use crate::diagnose::defect::RenewBefore;
 use crate::host::systemd;
+use crate::node::facts::UNUSABLE_SIGNER;
 use crate::node::live_state::{Check, CheckKind, ObstacleKind};
 use crate::node::location::Kind;
 use crate::node::profile::{RestartKind, Role};
@@ -15,7 +16,7 @@ pub fn rehearse(access: &Access) -> Vec<Check> {
     checks.extend(units(access));
     checks.extend(pods(access));
     checks.extend(inputs(access));
-    checks.extend(single_signer(access));
+    checks.extend(signer(access));
     checks.extend(obstacles(access));
     checks
 }
@@ -116,13 +117,11 @@ fn inputs(access: &Access) -> Vec<Check> {
     checks.collect()
 }
 
-/// Checks the signer's certificate file: if it contains two certificates, the controller manager exits as soon as it gets its
+/// Checks the signer's files: with two certificates or another key, the controller manager exits as soon as it gets its
 /// lease (kubernetes/kubernetes, `pkg/controller/certificates/signer/ca_provider.go`).
-fn single_signer(access: &Access) -> Option<Check> {
-    let files = access.inventory.facts.signing_files();
-    let mut files = files
-        .filter(|(flag, _)| flag.ends_with("-cert-file"))
-        .peekable();
+fn signer(access: &Access) -> Option<Check> {
+    let facts = &access.inventory.facts;
+    let mut files = facts.signing_certs().peekable();
     files.peek()?;
     let why = files.find_map(|(_, path)| match access.certs(Path::new(path)) {
         Ok(certs) if certs.len() == 1 => None,
@@ -132,6 +131,7 @@ fn single_signer(access: &Access) -> Option<Check> {
         )),
         Err(why) => Some(format!("{path}: {why}")),
     });
+    let why = why.or_else(|| Some(facts.first(UNUSABLE_SIGNER)?.value.clone()));
     Some(Check::new(
         CheckKind::ColdStart,
         "signer of kube-controller-manager",

@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{self, Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
-use crate::node::facts::UNUSABLE;
+use crate::node::facts::{UNUSABLE, UNUSABLE_SIGNER};
 use crate::node::inventory::{AuthorityState, Inventory, Scope};
 use crate::node::live_state::{Check, CheckKind, Obstacle, ObstacleKind, Outcome};
 use crate::node::profile::Profile;
@@ -228,10 +228,10 @@ impl Judge<'_> {
         missing.chain(odd).map(reason).collect()
     }
 
-    /// The files that flags name in a copied tree, and that their components could not use.
+    /// The files that flags name, and that their components could not use.
     fn inputs(&self) -> impl Iterator<Item = Reason> {
-        let facts = self.inventory.facts.all(UNUSABLE).iter();
-        facts.map(|fact| Reason {
+        let facts = [UNUSABLE, UNUSABLE_SIGNER].map(|key| self.inventory.facts.all(key));
+        facts.into_iter().flatten().map(|fact| Reason {
             concern: Concern::Other,
             subject: "flags".to_owned(),
             text: fact.value.clone(),

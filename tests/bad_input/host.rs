@@ -508,8 +508,12 @@ fn an_account_gets_no_key_by_a_long_link_or_behind_the_user_of_a_component() {
         ln -sf /srv/link $key"#;
     let behind = r"sed -i 's/^  securityContext:/&\n    runAsUser: 996/' etc/kubernetes/manifests/kube-apiserver.yaml
         mkdir srv/a; echo x >srv/a/key; chown 996 srv; chown -R 1000 srv/a; ln -sf /srv/a/key $key";
+    let below_owner = r"sed -i 's/^  securityContext:/&\n    runAsUser: 996/' etc/kubernetes/manifests/kube-apiserver.yaml
+        cd etc/kubernetes; chown 999 .; mkdir a; echo x >a/key; chown 996:1000 a; chmod 775 a; chown 1000 a/key
+        sed -i 's,pki/apiserver-kubelet-client.key,a/key,' manifests/kube-apiserver.yaml";
     for (attack, file, owner) in [
         (long_link, "srv/key", "0\n"),
+        (below_owner, "etc/kubernetes/a/key", "996\n"),
         (behind, "srv/a/key", "996\n"),
     ] {
         let node = Node::real("p256", "fresh");

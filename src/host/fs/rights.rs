@@ -279,6 +279,15 @@ impl Disk {
 
     /// The same for an absolute path, on which the user `trusted` may own directories. For one that is missing, who can make it.
     pub fn rights_to_add(&self, directory: &Path, trusted: u32) -> Result<Rights, StoreError> {
+        self.rights_to_add_besides(directory, [trusted; 2])
+    }
+
+    /// The same with two such users.
+    pub fn rights_to_add_besides(
+        &self,
+        directory: &Path,
+        trusted: [u32; 2],
+    ) -> Result<Rights, StoreError> {
         check(directory)?;
         if self.has_secrets() || self.is_plainly_roots(directory) {
             return Ok(Rights::Own);
@@ -295,11 +304,12 @@ impl Disk {
     fn pass_directory(
         &self,
         path: &Path,
-        trusted: u32,
+        [first, second]: [u32; 2],
         rights: &mut Rights,
     ) -> (Rights, Result<OwnedFd, Errno>) {
         let mut adds = Rights::Own;
         let found = walk_with(self.handle(), path, |file, stat| {
+            let trusted = if stat.st_uid == second { second } else { first };
             rights.pass(file, stat, trusted);
             // A link has no files, and who can write to a directory that is not sticky has been noted.
             if file_type(stat) == FileType::Directory {
@@ -383,7 +393,7 @@ impl Disk {
                 }
                 break;
             };
-            let (adds, directory) = self.pass_directory(parent, trusted, &mut rights);
+            let (adds, directory) = self.pass_directory(parent, [trusted; 2], &mut rights);
             let found = directory.and_then(|directory| {
                 let (file, stat) = entry(directory.as_fd(), name)?;
                 Ok((directory, file, stat))

@@ -172,9 +172,10 @@ fn separate_files(authority: &AuthorityState, inventory: &Inventory) -> BTreeSet
 
 /// The flags that name the controller manager's signing certificates, and the paths.
 fn flags(inventory: &Inventory) -> Vec<(String, PathBuf)> {
-    let mut flags = all_flags(inventory);
-    flags.retain(|(flag, _)| flag.ends_with("cert-file"));
-    flags
+    let files = inventory.facts.signing_certs();
+    files
+        .map(|(flag, path)| (flag.to_owned(), path.into()))
+        .collect()
 }
 
 /// The flags that name the controller manager's signing certificates and keys, and the paths.
