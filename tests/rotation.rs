@@ -460,9 +460,9 @@ fn a_signing_key_that_does_not_fit_fails_the_cold_start() {
 
 #[test]
 fn a_rotation_replaces_no_key_that_also_signs_tokens() {
-    for name in ["s", "ca"] {
+    for name in ["s", "ca", "link"] {
         let setup = with_signing_files(&format!(
-            "openssl pkey -in ca.key -pubout >sa.pub; sed -i 's,pki/sa.key,pki/{name}.key,' ../manifests/*"
+            "openssl pkey -in ca.key -pubout >sa.pub; ln -s ca.key link.key; sed -i 's,pki/sa.key,pki/{name}.key,' ../manifests/*"
         ));
         setup
             .rotate("ca", "trust")
@@ -488,6 +488,22 @@ fn a_ca_signs_although_a_damaged_certificate_follows_its_key() {
     let [cert, key] = ["ca.crt", "ca.key"].map(|name| pki.join(name).display().to_string());
     cases::judge(&[
         "verify", "-ca", &cert, "-cert", &cert, "-key", &key, "-usage", "client",
+    ])
+    .exits(0);
+    let requests = node.root.with_file_name("requests").display().to_string();
+    node.run(&["csr", "generate", "--only", "apiserver", "--out", &requests])
+        .exits(0);
+    node.run(&[
+        "csr",
+        "sign",
+        &requests,
+        "--profile",
+        "kubeadm",
+        "--ca-cert",
+        &cert,
+        "--ca-key",
+        &key,
+        "--yes",
     ])
     .exits(0);
     node.run(&["run", "--yes"]).exits(0).prints("in order");

@@ -463,7 +463,19 @@ fn a_secret_with_the_label_of_a_tenant_and_another_name_is_refused() {
         node.run(&["run", "--yes"])
             .exits(5)
             .says(&format!("but also Secret {name_of_other}"))
-            .says("get secret --ignore-not-found -o yaml tenant-admin-kubeconfig");
+            .says("get secret --ignore-not-found -o yaml TENANT-admin-kubeconfig");
+    }
+}
+
+#[test]
+fn an_export_has_all_secrets_in_one_namespace() {
+    for (edit, words) in [
+        ("s/^ *namespace: .*/&-2/", "but also Secret"),
+        ("/^ *namespace:/d", "has no namespace"),
+    ] {
+        let node = exported("vcluster", "expired");
+        other("sed", &["-i", edit, "certs.yaml"], &node.root).exits(0);
+        node.run(&["run", "--yes"]).exits(5).says(words);
     }
 }
 
@@ -927,6 +939,58 @@ fn the_holder_of_an_intermediate_ca_gets_nothing_repeated_by_the_ca_above() {
             .exits(5)
             .says("would get new rights");
     }
+}
+
+#[test]
+fn the_holder_of_an_intermediate_ca_gets_nothing_requested_from_the_ca_above() {
+    let node = exported("vcluster", "expired");
+    let make = "new() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 \"$@\"; }
+        new -keyout sub.key -out sub.crt -subj /CN=team -CA tenant-certs/ca.crt -CAkey tenant-certs/ca.key
+        new -keyout key -out certificate -subj /O=system:masters/CN=kubernetes-super-admin -CA sub.crt -CAkey sub.key \\
+            -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=clientAuth; cat sub.crt >>certificate
+        for part in certificate key; do sed -i \"s, client-$part: .*, client-$part: $(base64 -w0 $part),\" \"$0/kubeconfig.yaml\"; done
+        sed -i -E '/^ *(client-|server-)?ca.key:/d' \"$0/certs.yaml\"";
+    node.run(&["run", "--yes"]).exits(0);
+    let (files, root) = (unpacked(&node.root), node.root.to_str().unwrap());
+    other("sh", &["-ec", make, root], files.path()).exits(0);
+    let out = files.path().join("requests").display().to_string();
+    node.run(&[
+        "csr",
+        "generate",
+        "--all",
+        "--only",
+        "exported-client",
+        "--out",
+        &out,
+    ])
+    .exits(5)
+    .says("would get new rights");
+}
+
+/// Its controller manager always signs.
+#[test]
+fn a_rotation_of_vcluster_ends_only_with_the_new_key_in_all_copies() {
+    let node = exported("vcluster", "expired");
+    node.run(&["run", "--yes"]).exits(0);
+    let script = r#"rk() { "$0" --root "$root" "$@" --yes; }; root=$1
+        sed -i 's/ server-ca.key: .*/ server-ca.key: ""/' "$root/certs.yaml"
+        rk ca rotate begin ca --out new --key-algorithm ecdsa-p256; mkdir public; cp new/*.crt public
+        rk ca rotate trust ca --from public; rk csr generate --all --out requests
+        "$0" csr sign requests --profile vcluster --ca-id ca --ca-cert new/ca.crt --ca-key new/ca.key --yes; rk csr install requests
+        rk ca rotate drop ca --from public 2>&1 | grep 'ca rotate sign'
+        rk ca rotate sign ca --from new; rk ca rotate drop ca"#;
+    let desk = TempDir::new().unwrap();
+    other(
+        "sh",
+        &["-ec", script, BINARY, node.root.to_str().unwrap()],
+        desk.path(),
+    )
+    .exits(0);
+    let compare = r#"for name in ca client-ca server-ca; do
+            cmp "$0/new/ca.crt" tenant-certs/$name.crt; cmp "$0/new/ca.key" tenant-certs/$name.key
+        done"#;
+    let words = ["-ec", compare, desk.path().to_str().unwrap()];
+    other("sh", &words, unpacked(&node.root).path()).exits(0);
 }
 
 /// A management cluster can give the right to change only one Secret, which lacks the CA's key.

@@ -101,15 +101,19 @@ fn create(context: &Context, to: Option<&Path>, args: &CopyArgs) -> Result<Exit,
 }
 
 fn list(context: &Context) -> Result<Exit, Failure> {
-    let backups = restore::backups(&context.target_for_runs()?)?;
+    let (backups, others) = restore::backups(&context.target_for_runs()?)?;
     if context.json() {
-        let payload = json!({ "backups": backups });
+        let payload = json!({ "backups": backups, "others": others });
         context.answer("backup", None, false, payload);
-    } else if backups.is_empty() {
+    } else if backups.is_empty() && others.is_empty() {
         stdout("no backups\n");
     } else {
         for kept in backups {
             stdout(&kept.sha256.line(&quoted(&printable(&kept.path))));
+        }
+        for path in others {
+            let path = quoted(&printable(&path));
+            stderr(&format!("this node has no record that it made {path}\n"));
         }
     }
     Ok(Exit::Done)
@@ -230,16 +234,20 @@ fn accepted(
     let approval = config::approval(approval, archive)?;
     let is_own = |digest| restore::is_own(target, digest);
     let origin = origin::accept((Kind::Backup, Path::new(path)), &bytes, &approval, is_own)?;
-    if approval.typed.is_none()
-        && restore::is_earlier_copy(target, Path::new(path), Digest::of(&bytes))?
-    {
+    let digest = Digest::of(&bytes);
+    if approval.typed.is_none() && restore::is_earlier_copy(target, Path::new(path), digest)? {
         return Err(needs_digest(
             archive,
-            "is not the last copy that this node wrote",
+            "is not the last copy or backup that this node wrote with `--backup-to` or `backup create`",
         ));
     }
     let plain = secret::decrypted(context, archive, bytes.clone(), identity, passphrase_file)?;
     let backup = Backup::unpack(&plain).map_err(RescueError::Backup)?;
+    if approval.typed.is_none() && restore::is_renamed(target, archive, digest)? {
+        let at = backup.manifest.at;
+        let what = format!("has the name of another backup, and was made at {at}");
+        return Err(needs_digest(archive, &what));
+    }
     refuse_keys_of_other_node(target, (archive, &bytes), &backup, &approval)?;
     Ok((backup, origin))
 }
@@ -295,7 +303,7 @@ fn refuse_former_key(archive: &Path, id: Option<String>) -> Result<(), Failure> 
 }
 
 fn needs_digest(archive: &Path, what: &str) -> Failure {
-    let hint = "if you mean that, type the digest that was printed when the backup was made, or that `backup list` shows: --sha256 DIGEST";
+    let hint = "if you mean that, type the digest that was printed when the backup was made (`backup list` has those that stayed on the node): --sha256 DIGEST";
     Failure::new(Exit::Refused, format!("{} {what}", archive.display()), hint)
 }
 

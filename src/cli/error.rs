@@ -144,9 +144,9 @@ impl EndsProgram for TargetError {
             Self::Tenants { .. } => {
                 Ending::refused("export the Secrets of one tenant into a directory of its own")
             },
-            Self::Mixed { export, .. } => Ending::refused(format!(
-                "export those alone: kubectl {export} >secrets.yaml"
-            )),
+            Self::Mixed { export, .. } | Self::NoNamespace { export, .. } => Ending::refused(
+                format!("export the tenant's Secrets alone: kubectl {export} >secrets.yaml"),
+            ),
             Self::UnknownProfile(name) => {
                 let hint = meant(name, builtin::names(), "rescue-kit profile list");
                 Ending::unchanged(Exit::Usage, hint)

@@ -34,6 +34,9 @@ pub struct Inventory {
     pub objects: BTreeMap<Place, Observed<Version>>,
     /// The owner of the profile's anchor directory, which all files should have.
     pub owner: Option<(u32, u32)>,
+    /// Whether rescue-kit runs without root's rights, and so cannot give files away.
+    #[serde(skip)]
+    pub is_unprivileged: bool,
     pub authorities: Vec<AuthorityState>,
     /// Leaf certificates, in the profile's order.
     pub credentials: Vec<CredentialState>,
@@ -172,6 +175,9 @@ pub struct AuthorityState {
     /// Files that hold several certificates, although the controller manager signs with them: it exits unless there is one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub crowded: Vec<PathBuf>,
+    /// The paths by which flags for tokens name a file of its key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub token_keys: Vec<PathBuf>,
     /// Copies of the key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<PathBuf>,

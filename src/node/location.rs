@@ -132,6 +132,15 @@ impl Version {
         self.sha256 == other.sha256 && self.link == other.link && self.directory == other.directory
     }
 
+    /// Whether both are the same but for the access time, which every reader can change.
+    pub fn same(&self, other: &Self) -> bool {
+        let without_atime = |version: &Self| Meta {
+            atime: version.meta.mtime,
+            ..version.meta.clone()
+        };
+        self.same_content(other) && without_atime(self) == without_atime(other)
+    }
+
     /// Whether this is an empty file or directory. Its mode then says nothing about the file that belongs there.
     pub fn is_blank(&self) -> bool {
         self.size == 0 && self.link.is_none()

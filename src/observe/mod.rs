@@ -157,6 +157,9 @@ pub fn observe(
     }
     share_names(&reader, writers.owner, &mut credentials)?;
     let key_pairs = key_pairs(&reader, profile, &facts)?;
+    for ca in &mut authorities {
+        ca.token_keys = token_keys(&reader, writers.owner, ca, &key_pairs, &facts)?;
+    }
     let id = identity(&reader, &facts, &authorities)?;
     let search = || found::search(&reader, profile, &reader.paths());
     let found = look.search.then(search).transpose()?.unwrap_or_default();
@@ -190,6 +193,7 @@ pub fn observe(
         facts,
         objects: reader.objects(),
         owner,
+        is_unprivileged: !rustix::process::geteuid().is_root(),
         authorities,
         credentials,
         key_pairs,
@@ -322,6 +326,7 @@ fn authorities(
             copies: Vec::new(),
             signing: Vec::new(),
             crowded: Vec::new(),
+            token_keys: Vec::new(),
             keys: Vec::new(),
             aliases: Vec::new(),
             new_key: None,
@@ -447,12 +452,10 @@ fn copies_of_key(
     };
     let mut copies = Vec::new();
     for path in known {
-        // A rotation gives the new key also to the copies that were lost with the former one.
+        // A rotation gives the new key also to the copies that are damaged, or were lost with the former one.
         let copy = reader.key(&path)?;
-        if copy
-            .present()
-            .map_or_else(|| ca.key.present().is_none(), is_own)
-        {
+        let is_lost = || copy != Observed::Absent || ca.key.present().is_none();
+        if copy.present().map_or_else(is_lost, is_own) {
             copies.push(path);
         }
     }
@@ -474,6 +477,32 @@ fn copies_of_key(
         }
     }
     Ok(copies)
+}
+
+/// The paths in flags for tokens that lead to a file of a CA's key.
+fn token_keys(
+    reader: &Reader,
+    owner: u32,
+    ca: &AuthorityState,
+    pairs: &[KeyPairState],
+    facts: &Facts,
+) -> Result<Vec<PathBuf>, StoreError> {
+    let own = ca.key.present().map(|key| key.public);
+    let mut keys = pairs.iter().filter_map(|pair| pair.private.present());
+    // Links are followed only if they can lead there.
+    let is_shared = keys.any(|key| Some(key.public) == own);
+    let mut found = Vec::new();
+    for (_, flag, file) in facts.inputs() {
+        let path = PathBuf::from(&file.value);
+        if flag.starts_with("service-account-")
+            && (path == ca.key_path
+                || ca.keys.contains(&path)
+                || is_shared && is_known_file(reader, owner, (&ca.key_path, &ca.keys), &path)?)
+        {
+            found.push(path);
+        }
+    }
+    Ok(found)
 }
 
 /// Whether a path is a second name of one of a CA's files, as with `pki` and `ssl` of kubespray.

@@ -354,7 +354,7 @@ pub fn public_keys(text: &[u8]) -> Option<Vec<PublicKey>> {
 
 /// Reads a public key as the API server reads `--service-account-key-file` (client-go `util/keyutil`, `ParsePublicKeysPEM`).
 fn parsed_public(text: &[u8]) -> Observed<Digest> {
-    let blocks = match pem::blocks(text) {
+    let blocks = match pem::blocks_with_key(text) {
         Ok(blocks) => blocks,
         Err(error) => return Observed::Unknown(error.to_string()),
     };

@@ -80,21 +80,21 @@ impl Kind {
     }
 }
 
-/// Records that this node made a file with this digest.
+/// Records that this node made a file with this digest. `name` is that of a backup, and otherwise empty.
 ///
 /// Ignores errors: on a disk that cannot be written, the operator types the digest later.
-pub fn record(target: &Target, digest: Digest) {
+pub fn record(target: &Target, digest: Digest, name: &str) {
     let directory = target.state.run_dir(&digests(target), true);
     directory
-        .and_then(|directory| directory.write(&digest.to_string(), b""))
+        .and_then(|directory| directory.write(&digest.to_string(), name.as_bytes()))
         .unwrap_or_default();
 }
 
 /// Records that this node made a plan or a copy of a backup, and no other since.
-pub fn record_newest(target: &Target, kind: Kind, digest: Digest) {
+pub fn record_newest(target: &Target, kind: Kind, digest: Digest, name: &str) {
     // In this order, a crash or a full disk leaves a file that the node does not know, not one that seems to be earlier than the last.
     if supersede(target, kind, digest) {
-        record(target, digest);
+        record(target, digest, name);
     }
 }
 
@@ -164,6 +164,16 @@ pub fn refuse_earlier_plan(
 pub fn is_recorded(target: &Target, digest: Digest) -> Result<bool, StoreError> {
     let known = target.state.names(&digests(target))?;
     Ok(known.contains(&digest.to_string()))
+}
+
+/// The name that [`record`] recorded with the digest; empty if there is none.
+pub fn recorded_name(target: &Target, digest: Digest) -> Result<String, StoreError> {
+    if !is_recorded(target, digest)? {
+        return Ok(String::new());
+    }
+    let directory = target.state.run_dir(&digests(target), false)?;
+    let name = directory.read_within(&digest.to_string(), 100)?;
+    Ok(String::from_utf8_lossy(&name.unwrap_or_default()).into_owned())
 }
 
 /// Returns why the file at `path` may be used; refuses it if nothing speaks for it. `is_own` says whether this node made it.

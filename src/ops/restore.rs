@@ -11,7 +11,7 @@ use crate::apply::run_dir;
 use crate::host::fs::{Disk, RunDir, StoreError, absolute, medium};
 use crate::host::parallel;
 use crate::node::inventory::{Inventory, Node, Rotations};
-use crate::node::location::{Meta, Observed, Place, Version};
+use crate::node::location::{Observed, Place, Version};
 use crate::observe::{self, Depth, ObserveOptions};
 use crate::ops::copies::{self, Elsewhere, Kept};
 use crate::ops::failure::RescueError;
@@ -52,7 +52,7 @@ pub fn make_backup(
     // At the same time, so that the disk syncs both at once.
     parallel::both(
         || dir.write(&name, &packed),
-        || origin::record(target, sha256),
+        || origin::record(target, sha256, &name),
     )
     .0?;
     let prove = || {
@@ -133,9 +133,10 @@ pub fn is_own(target: &Target, sha256: Digest) -> Result<bool, RescueError> {
     Ok(false)
 }
 
-/// All backups in the state directory: those of `backup` first, then those of runs, each oldest first.
-pub fn backups(target: &Target) -> Result<Vec<Kept>, RescueError> {
-    let mut all = Vec::new();
+/// All backups in the state directory: those of `backup` first, then those of runs, each oldest first. Of files that were put there by
+/// hand, only the paths: the operator could take their digests for the node's own.
+pub fn backups(target: &Target) -> Result<(Vec<Kept>, Vec<String>), RescueError> {
+    let (mut all, mut others) = (Vec::new(), Vec::new());
     for name in target
         .state
         .list(&backups_dir(target))?
@@ -143,7 +144,10 @@ pub fn backups(target: &Target) -> Result<Vec<Kept>, RescueError> {
         .map(|(name, _)| name.to_string_lossy().into_owned())
     {
         let dir = target.state.run_dir(&backups_dir(target), false)?;
-        all.extend(read_entry(&dir, &name)?);
+        match read_entry(&dir, &name)? {
+            Some(kept) if is_own(target, kept.sha256)? => all.push(kept),
+            other => others.extend(other.map(|kept| kept.path)),
+        }
     }
     for name in runs::run_names(target)? {
         let dir = target
@@ -151,7 +155,7 @@ pub fn backups(target: &Target) -> Result<Vec<Kept>, RescueError> {
             .run_dir(&runs::run_path(target, &name), false)?;
         all.extend(read_entry(&dir, run_dir::BACKUP)?);
     }
-    Ok(all)
+    Ok((all, others))
 }
 
 /// Whether the state directory has backups of `backup create`, which belong to no run.
@@ -297,7 +301,7 @@ fn steps(
             continue;
         }
         let seen = match disk.read(place)?.map(|(version, _)| version) {
-            Observed::Present(seen) if same(&seen, version) => continue,
+            Observed::Present(seen) if seen.same(version) => continue,
             Observed::Unknown(why) => {
                 return Err(StoreError::Refused {
                     path: path.to_path_buf(),
@@ -311,7 +315,7 @@ fn steps(
         let parent = disk.real_path_within(parent, owner)?;
         match planned.insert(parent.join(path.file_name().unwrap_or_default()), version) {
             None => steps.push(step(steps.len(), place, (source, version), seen)),
-            Some(first) if same(first, version) => {},
+            Some(first) if first.same(version) => {},
             Some(_) => {
                 return Err(StoreError::Refused {
                     path: path.to_path_buf(),
@@ -393,6 +397,14 @@ pub fn is_earlier_copy(target: &Target, path: &Path, digest: Digest) -> Result<b
     let stays = |rest: &Path| rest.components().all(|part| part != Component::ParentDir);
     let is_kept = path.strip_prefix(&state).is_ok_and(stays) && medium(path)? == medium(&state)?;
     Ok(!is_kept && origin::is_superseded(target, Kind::Backup, digest)?)
+}
+
+/// Whether a backup of this node has the name of another one, whose time may differ by less than [`misnamed`] notices.
+pub fn is_renamed(target: &Target, path: &Path, digest: Digest) -> Result<bool, StoreError> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let time = |name: &str| name.strip_prefix("backup-").and_then(run_dir::begun);
+    let times = time(&name).zip(time(&origin::recorded_name(target, digest)?));
+    Ok(times.is_some_and(|(named, recorded)| named != recorded))
 }
 
 /// The id of what got a new key or other trusted keys by a plan. The node itself may have lost all files with that id.
@@ -531,15 +543,6 @@ fn step(
         meta: MetaPlan::Restore(version.meta.clone()),
         why: "as in the backup".to_owned(),
     }
-}
-
-/// Compares everything but the access time.
-fn same(a: &Version, b: &Version) -> bool {
-    let without_atime = |version: &Version| Meta {
-        atime: version.meta.mtime,
-        ..version.meta.clone()
-    };
-    a.same_content(b) && without_atime(a) == without_atime(b)
 }
 
 fn read_entry(dir: &RunDir, name: &str) -> Result<Option<Kept>, RescueError> {

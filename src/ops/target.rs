@@ -11,7 +11,6 @@ use crate::node::kubeconfig::Bearer;
 use crate::node::location::{Blob, Observed, Place};
 use crate::node::profile::builtin::{self, Mismatch};
 use crate::node::profile::{Profile, ProfileError, source};
-use crate::node::secret_manifest::Secret;
 use crate::node::static_pod;
 use crate::node::template;
 use crate::node::unit_file;
@@ -97,6 +96,9 @@ pub enum TargetError {
         /// The arguments of kubectl that export only the right Secrets.
         export: String,
     },
+    /// The names of the API server and the commands for the management cluster depend on it.
+    #[error("the manifest of Secret {secret} has no namespace")]
+    NoNamespace { secret: String, export: String },
     /// There are Secrets of several tenants, or of none.
     #[error("{place} has the Secrets of {}", listed(.found))]
     Tenants {
@@ -263,20 +265,27 @@ fn refuse_mixed(disk: &Disk, profile: &Profile, tenant: &str) -> Result<(), Targ
     let secrets = disk.secrets()?.into_iter().map(|(secret, _)| secret);
     // Anybody can put a tenant's label on other Secrets, and a name such as `a-b-ca` can be that of a tenant `a` or `a-b`.
     let mut of_tenant = secrets.filter(|secret| names.contains(&secret.name));
-    let namespace = of_tenant.next().map(|secret| secret.namespace);
-    let is_ours = |secret: &Secret| {
-        names.contains(&secret.name) && Some(&secret.namespace) == namespace.as_ref()
+    let Some(first) = of_tenant.next() else {
+        return Ok(());
     };
-    match disk.mixed(&is_ours)? {
+    // With placeholders: whoever made the export could name the Secrets of others.
+    let export = || {
+        let names: Vec<String> = names_of_secrets(profile, "TENANT").into_iter().collect();
+        format!(
+            "-n NAMESPACE get secret --ignore-not-found -o yaml {}",
+            names.join(" ")
+        )
+    };
+    if first.namespace.is_empty() {
+        let (secret, export) = (first.name, export());
+        return Err(TargetError::NoNamespace { secret, export });
+    }
+    match disk.mixed(&names, &first.namespace)? {
         None => Ok(()),
         Some((path, other)) => Err(TargetError::Mixed {
             path: disk.root().join(path.strip_prefix("/").unwrap_or(&path)),
             other,
-            export: format!(
-                "-n {} get secret --ignore-not-found -o yaml {}",
-                namespace.unwrap_or_default(),
-                names.into_iter().collect::<Vec<_>>().join(" ")
-            ),
+            export: export(),
         }),
     }
 }

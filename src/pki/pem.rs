@@ -106,6 +106,11 @@ pub fn is_read_by_go(text: &[u8]) -> bool {
     })
 }
 
+/// Like [`blocks`], but skips a damaged block before or behind a private key, as Go does.
+pub fn blocks_with_key(text: &[u8]) -> Result<Vec<Block>, PemError> {
+    blocks(text).or_else(|error| blocks(lines_of_key(text)).map_err(|_| error))
+}
+
 /// The lines from the first mark of a private key to the last, or the whole text without one. Go skips what stands before and behind them.
 pub fn lines_of_key(text: &[u8]) -> &[u8] {
     let (mut first, mut last, mut end) = (None, text.len(), 0);

@@ -216,7 +216,9 @@ fn is_signing_file(commit: &Commit, ca: &AuthorityState) -> bool {
             let own = |path: &PathBuf| *path == ca.cert_path || is_own_file(ca, path);
             values.values().flatten().all(own)
         },
-        Some((_, Source::Nothing)) => is_own_file(ca, path) || path == ca.key_path,
+        Some((_, Source::Nothing)) => {
+            is_own_file(ca, path) || path == ca.key_path || ca.keys.iter().any(|key| path == key)
+        },
         _ => is_own_file(ca, path),
     }
 }

@@ -379,7 +379,9 @@ fn vouched(
 /// Whether an optional Secret lacks proof that it had this credential. Whoever added that Secret, or can read
 /// it, would get the rights that the layout gives to it.
 pub(super) fn gives_new_rights(credential: &CredentialState, inventory: &Inventory) -> bool {
+    // An intermediate CA may be expired or limited, and still sign anything.
     let is_renewal = credential.anchor.is_some()
+        && credential.intermediates.is_empty()
         && credential.pairs() == Some(true)
         && !credential.may_be_planted;
     inventory.scope == Scope::Secrets && credential.optional && !is_renewal
@@ -397,8 +399,13 @@ fn refuse_new_rights(
         return Ok(());
     }
     let groups = rule.create.o.iter().map(|group| format!(" of {group}"));
+    let lack = if credential.intermediates.is_empty() {
+        "lacks a certificate of its CA with its key"
+    } else {
+        "was signed only by an intermediate CA, whose holder may have written it"
+    };
     let why = format!(
-        "lacks a certificate of its CA with its key, so whoever can read its Secret would get new rights{}",
+        "{lack}, so whoever can read its Secret would get new rights{}",
         groups.collect::<String>()
     );
     let remedy = if rule.exported {
@@ -715,7 +722,11 @@ fn key(
 ) -> KeyPlan {
     let reuse =
         policy.reuse_keys && !credential.key_may_be_planted || inventory.signs_tokens(credential);
-    let is_usable = credential.pairs() != Some(false) && !inventory.has_key_of_ca(credential);
+    // A reused key is copied into the new PEM file, and the link can lead to any key.
+    let is_alone =
+        matches!(credential.placement, Placement::Pem { .. }) && credential.cert().is_none();
+    let is_usable =
+        credential.pairs() != Some(false) && !is_alone && !inventory.has_key_of_ca(credential);
     if reuse && credential.key.present().is_some() && is_usable {
         return KeyPlan::Reuse;
     }

@@ -169,8 +169,11 @@ impl Issued<'_> {
         let users = users.filter(|uid| ![0, u32::MAX].contains(uid));
         let users: BTreeSet<u32> = users.collect();
         match (self.inventory.owner, users.first()) {
-            // A user who works on his own copy cannot give files away.
-            (Some((..FIRST_USER, gid)), Some(uid)) if users.len() == 1 => Some((*uid, gid)),
+            (Some((..FIRST_USER, gid)), Some(uid))
+                if users.len() == 1 && !self.inventory.is_unprivileged =>
+            {
+                Some((*uid, gid))
+            },
             (owner, _) => owner,
         }
     }

@@ -526,12 +526,20 @@ fn an_older_backup_under_a_newer_name_is_refused() {
     fs::copy(old, new).unwrap();
     node.run(&words)
         .exits(5)
-        .says("has the name of a later backup, but was made at 2026-01-01T00:00:00Z");
+        .says("has the name of another backup, and was made at 2026-01-01T00:00:00Z");
     let newest = at("2026-01-01T02:00:00Z");
     fs::copy(newest.as_str().unwrap(), old).unwrap();
     node.run(&["--check", "backup", "restore", old])
         .exits(5)
-        .says("has the name of an earlier backup, but was made at 2026-01-01T02:00:00Z");
+        .says("has the name of another backup, and was made at 2026-01-01T02:00:00Z");
+    // Earlier releases recorded no names.
+    let digests = "find var/lib/rescue-kit/digests -type f -name '????????????????????????????????*' -exec truncate -s 0 {} +";
+    other("sh", &["-ec", digests], &node.root).exits(0);
+    for (path, words) in [(new, "a later"), (old, "an earlier")] {
+        node.run(&["--check", "backup", "restore", path])
+            .exits(5)
+            .says(&format!("has the name of {words} backup, but was made at"));
+    }
 }
 
 /// A new installation has another machine-id, and no record of the backup.

@@ -725,6 +725,44 @@ fn an_earlier_backup_that_was_carried_by_hand_is_restored_only_with_its_digest()
 }
 
 #[test]
+fn the_last_copy_is_not_restored_under_the_name_of_the_one_before() {
+    let script = r#"carry_backup --now "$(date -u -d '-50 min' +%FT%TZ)"; old=$(echo stick/backup-*); rm $old; carry_backup; mv stick/backup-* $old
+        refused 'has the name of another backup' backup restore $old --yes
+        rk backup restore $old --yes --sha256 "$(sha256sum <$old | cut -c -64)""#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_list_of_backups_has_no_digest_of_a_file_that_the_node_did_not_make() {
+    let script = r#"rk backup create; echo forged >root/var/lib/rescue-kit/backups/brought
+        rk backup list >list 2>said; grep 'no record.*brought' said; [ "$(sha256sum --check list | wc -l)" = 1 ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_key_without_a_certificate_is_not_copied_into_the_kubelets_file() {
+    let script = r#"openssl genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-256 -out root/etc/other.key
+        ln -sf /etc/other.key root/var/lib/kubelet/pki/kubelet-client-current.pem; rk run --key reuse --yes
+        [ -z "$(grep -rlF "$(sed -n 3p root/etc/other.key)" root/var/lib/kubelet)" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_controller_manager_stops_signing_with_separate_files_of_a_dropped_ca() {
+    let script = r#"manifest=$pki/../manifests/kube-controller-manager.yaml
+        cp "$pki/ca.crt" "$pki/s.crt"; cp "$pki/ca.key" "$pki/s.key"; sed -i '/cluster-signing/s,pki/ca,pki/s,' "$manifest"
+        rk ca rotate begin ca --out new --yes; mkdir public; cp new/*.crt public; rk ca rotate trust ca --from public --yes
+        rk csr generate --all --out requests; rk csr sign requests --profile kubeadm --ca-cert new/ca.crt --ca-key new/ca.key --yes
+        rk csr install requests --yes; rk ca rotate drop ca --from public --yes
+        [ -z "$(grep cluster-signing "$manifest")" ]; [ ! -e "$pki/s.key" ]; cmp new/ca.crt "$pki/s.crt""#;
+    with_stick("ext4", script);
+    with_stick(
+        "ext4",
+        &script.replace(r#"cp "$pki/ca.key""#, "ln -s ca.key"),
+    );
+}
+
+#[test]
 fn a_kubeconfig_of_a_management_cluster_names_no_token_file_and_no_program() {
     let script = r#"sed 's,client-key-data: .*,tokenFile: /etc/shadow,' "$pki/../admin.conf" >home/config
         refused 'it has a tokenFile' inspect --kubeconfig home/config --tenant a

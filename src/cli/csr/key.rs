@@ -97,7 +97,7 @@ fn key(context: &Context, args: &Sign) -> Result<PrivateKey, Failure> {
         return Err(refuse("is encrypted with age".to_owned(), &hint));
     }
     let hint = "name the CA's key in PEM: --ca-key FILE";
-    let blocks = pem::blocks(&text).map_err(|error| refuse(error.to_string(), hint))?;
+    let blocks = pem::blocks_with_key(&text).map_err(|error| refuse(error.to_string(), hint))?;
     let Some(sealed) = blocks
         .iter()
         .find(|block| block.tag == "ENCRYPTED PRIVATE KEY")

@@ -520,21 +520,19 @@ fn certificate_source(authority: &AuthorityState, inventory: &Inventory) -> Reme
         (kubeconfig.ca_file.is_none() && is_right && is_roots).then_some(&kubeconfig.path)
     });
     match holder {
-        Some(path) if inventory.scope == Scope::Secrets => format!(
-            "take it out of {}, where it is the base64 behind certificate-authority-data",
-            path.display()
+        // In a copy, a command would follow links to files of this machine, and print any bytes.
+        Some(path) if matches!(inventory.scope, Scope::Secrets | Scope::Files) => format!(
+            "take it out of {}{}, where it is the base64 behind certificate-authority-data",
+            path.display(),
+            if inventory.scope == Scope::Files { " of the copy" } else { "" }
         )
         .into(),
-        Some(path) => {
-            // An absolute path would name a file of this machine.
-            let (place, dot) = if inventory.scope == Scope::Files { (", in the top directory of the copy", ".") } else { ("", "") };
-            format!(
-                "take it out of {}{place}: sed -n 's/.*certificate-authority-data: //p' {dot}{} | base64 -d",
-                path.display(),
-                quoted_path(path)
-            )
-            .into()
-        },
+        Some(path) => format!(
+            "take it out of {}: sed -n 's/.*certificate-authority-data: //p' {} | base64 -d",
+            path.display(),
+            quoted_path(path)
+        )
+        .into(),
         None => {
             "as the owner of its directory, copy it from another node of the same kind, and compare its sha256sum, or take it from a backup: rescue-kit backup list"
                 .into()

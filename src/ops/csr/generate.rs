@@ -255,7 +255,9 @@ fn key_in_place(target: &Target, inventory: &Inventory, id: &str) -> Result<Priv
     match target.disk.read(&at)? {
         // The owner of its directory may have put his own key there since.
         Observed::Present((version, Blob::File(text)))
-            if inventory.version(at.path()) == Some(&version) =>
+            if inventory
+                .version(at.path())
+                .is_some_and(|seen| seen.same(&version)) =>
         {
             placement.key_in(&text).map_err(|_| lost())
         },

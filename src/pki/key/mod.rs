@@ -91,9 +91,7 @@ impl PrivateKey {
     /// Takes the first block whose tag ends in `PRIVATE KEY`. The content decides the format, not the tag, as in Go's
     /// `tls.X509KeyPair`.
     pub fn from_pem(text: &[u8]) -> Result<Self, KeyError> {
-        // Go skips a damaged block before or behind the key.
-        let alone = |error| pem::blocks(pem::lines_of_key(text)).map_err(|_| error);
-        Self::from_blocks(&pem::blocks(text).or_else(alone)?)
+        Self::from_blocks(&pem::blocks_with_key(text)?)
     }
 
     /// Like [`Self::from_pem`], for parsed blocks.

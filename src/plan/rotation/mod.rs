@@ -149,7 +149,7 @@ pub(super) fn turn(
         let file = &file.value;
         return refuse(
             &format!("has its key in {file}, which {component} also uses for tokens (--{flag})"),
-            "first let all flags that name that file for tokens name a copy of it, and restart their components",
+            "first let all flags that name that file for tokens name a copy of it, and restart their components; after the rotation, replace that copy (`sa rotate`)",
         );
     }
     if let Some((added, given)) = authority.new_key.zip(successor)
@@ -182,7 +182,7 @@ fn key_for_tokens<'a>(
     inventory: &'a Inventory,
 ) -> Option<(&'a str, &'a str, &'a Fact)> {
     inventory.facts.inputs().find(|(_, flag, file)| {
-        let mut keys = authority.keys.iter().chain([&authority.key_path]);
+        let mut keys = authority.token_keys.iter();
         flag.starts_with("service-account-") && keys.any(|key| key == Path::new(&file.value))
     })
 }
@@ -451,6 +451,10 @@ impl OnNode<'_> {
         }
         match &successor.key {
             Some(key) => Ok(key),
+            None if !self.authority.signing.is_empty() => refuse(
+                "cannot be replaced: the new CA's key is missing, and this control plane always signs",
+                "put the new CA's key into that directory, or undo the phase trust: rescue-kit rollback",
+            ),
             None => refuse(
                 "cannot be replaced: the new CA's key is missing",
                 "put the new CA's key into that directory, or have the leaves signed where the key is: rescue-kit csr generate --all",
@@ -507,7 +511,7 @@ impl OnNode<'_> {
             .iter()
             .any(|cert| cert.spki == self.generations.signing[0].spki);
         replacements.extend(if !(signs || self.authority.external) {
-            signer::stop_signing(self.authority, self.inventory, self.profile)?
+            signer::stop_signing(self.authority, &chain, self.inventory, self.profile)?
         } else if chain.len() == 1 {
             signer::join_file(self.authority, self.inventory, self.profile)
         } else {

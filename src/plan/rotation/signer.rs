@@ -114,17 +114,32 @@ pub(super) fn join_file(
 ///
 /// # Errors
 ///
-/// The flags are not in a manifest, so rescue-kit cannot remove them.
+/// The flags are not in a manifest, so rescue-kit cannot remove them; or the layout always signs.
 pub(super) fn stop_signing(
     authority: &AuthorityState,
+    new: &[Cert],
     inventory: &Inventory,
     profile: &Profile,
 ) -> Result<Vec<(String, Replacement)>, Finding> {
     let own = own_file(authority);
-    let is_own = |path: &PathBuf| [&own, &authority.cert_path, &authority.key_path].contains(&path);
+    if !authority.signing.is_empty() {
+        let text = "must keep signing in this control plane, which so needs the key of the new CA";
+        let hint = "with that key in the directory: rescue-kit ca rotate sign --from DIR";
+        return Err(refusal(authority, text, hint));
+    }
+    let keys = || authority.keys.iter().chain([&authority.key_path]);
+    let separate = separate_files(authority, inventory);
+    let certs = || separate.iter().chain([&own, &authority.cert_path]);
+    let is_own = |path: &PathBuf| keys().chain(certs()).any(|known| known == path);
+    // The flags go in pairs, also if one names its file by a link.
+    let pair_of = |flag: &str| flag.replace("key-file", "cert-file");
+    let own_flags = all_flags(inventory)
+        .into_iter()
+        .filter(|(_, path)| is_own(path));
+    let pairs: BTreeSet<String> = own_flags.map(|(flag, _)| pair_of(&flag)).collect();
     let values: Values = all_flags(inventory)
         .into_iter()
-        .filter(|(_, path)| is_own(path))
+        .filter(|(flag, _)| pairs.contains(&pair_of(flag)))
         .map(|(flag, _)| (flag, None))
         .collect();
     let id = &authority.id;
@@ -133,16 +148,19 @@ pub(super) fn stop_signing(
         let Some(manifest) = manifest(profile) else {
             let text =
                 format!("is the file that {SIGNER} signs with, and its key has to be removed");
-            let hint = "remove --cluster-signing-cert-file and --cluster-signing-key-file from its flags, restart it, and try again";
+            let hint = "remove each --cluster-signing flag that names a certificate or key from its flags, restart it, and try again";
             return Err(refusal(authority, &text, hint));
         };
         let why = "no longer signs, because the CA's key is elsewhere";
         all.push((id.clone(), flag(manifest, values, why)));
     }
-    let gone = [&own, &authority.key_path].into_iter();
+    let gone = [&own].into_iter().chain(keys());
     let gone = gone.filter(|path| inventory.version(path).is_some());
     let gone = gone.map(|path| (id.clone(), file(path, Source::Nothing, "of the former CA")));
     all.extend(gone);
+    // Other flags may name these files, too.
+    let others = replace_certificate(authority, new, inventory).into_iter();
+    all.extend(others.filter(|(_, other)| other.at.path() != own));
     Ok(all)
 }
 

@@ -173,6 +173,7 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
         external: false,
     };
     Inventory {
+        is_unprivileged: false,
         profile: "kubeadm".to_owned(),
         node: Node {
             name: Some(Fact {
@@ -204,6 +205,7 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
             copies: Vec::new(),
             signing: Vec::new(),
             crowded: Vec::new(),
+            token_keys: Vec::new(),
             keys: Vec::new(),
             aliases: Vec::new(),
             id: "ca".to_owned(),

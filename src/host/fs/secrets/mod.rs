@@ -5,7 +5,7 @@
 
 mod cluster;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -167,11 +167,12 @@ impl Disk {
         Ok(all)
     }
 
-    /// What else is in an exported manifest: the first object that is no Secret, or a Secret that `is_ours` does not know. Returns its
-    /// kind and name with the path of the manifest. Manifests without one of ours do not count.
+    /// What else is in an exported manifest: the first object that is no Secret, or a Secret of another name or namespace. Returns its
+    /// kind and name with the path of the manifest. Manifests without one of these names do not count.
     pub fn mixed(
         &self,
-        is_ours: &dyn Fn(&Secret) -> bool,
+        names: &BTreeSet<String>,
+        namespace: &str,
     ) -> Result<Option<(PathBuf, String)>, StoreError> {
         let Some(secrets) = &self.secrets else {
             return Ok(None);
@@ -180,11 +181,22 @@ impl Disk {
             let Some((_, manifest)) = self.manifest(secrets, path)? else {
                 continue;
             };
-            let (ours, others): (Vec<Secret>, Vec<Secret>) =
-                manifest.secrets().into_iter().partition(is_ours);
-            let other = others.first().map(|other| format!("Secret {}", other.name));
-            let other = manifest.other().or(other).filter(|_| !ours.is_empty());
-            if let Some(other) = other {
+            let all = manifest.secrets();
+            let is_named = |secret: &Secret| names.contains(&secret.name);
+            let other = all
+                .iter()
+                .find(|one| !is_named(one) || one.namespace != namespace);
+            let other = other.map(|other| {
+                let place = if is_named(other) {
+                    " of another namespace"
+                } else {
+                    ""
+                };
+                format!("Secret {}{place}", other.name)
+            });
+            if let Some(other) = manifest.other().or(other)
+                && all.iter().any(is_named)
+            {
                 return Ok(Some((path.clone(), other)));
             }
         }
