@@ -582,9 +582,12 @@ fn the_hint_of_inspect_restores_a_lost_ca_certificate() {
     let mut findings = findings.as_array().unwrap().iter();
     let found = findings.find(|found| found["code"] == "RK0103" && found["subject"] == "ca");
     let hint = found.unwrap()["hint"].as_str().unwrap().to_owned();
-    let (_, line) = hint.split_once(": ").unwrap();
-    let (line, _) = line.split_once("; ").unwrap();
-    let again = cases::shell(line, &[], &setup.node.root).exits(0).stdout;
+    // A command would follow the links of a copy, so the hint only names the file.
+    assert!(!hint.contains("sed "), "{hint}");
+    let (_, rest) = hint.split_once("take it out of /").expect(&hint);
+    let (file, _) = rest.split_once(" of the copy").expect(&hint);
+    let line = format!("sed -n 's/.*certificate-authority-data: //p' {file} | base64 -d");
+    let again = cases::shell(&line, &[], &setup.node.root).exits(0).stdout;
     assert_eq!(again.as_bytes(), held);
 }
 
