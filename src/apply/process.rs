@@ -3,7 +3,7 @@
 use crate::apply::journal::{self, Body, Converged, Direction, Evidence};
 use crate::apply::restart::ConvergeError;
 use crate::apply::run_dir::Run;
-use crate::apply::{ApplyContext, ApplyError, Event, fail};
+use crate::apply::{ApplyContext, ApplyError, Event, fail, is_holding};
 use crate::node::location::Observed;
 use crate::plan::step::{ProcessAction, StepId};
 
@@ -70,6 +70,7 @@ pub(super) fn converge(
         way,
         (&step.who, what, step.act.usual_seconds()),
     )?;
+    actor.is_holding.set(is_holding(run));
     let acted = actor.act(&step, way, held);
     end(run, context, id, way, &step.who, acted)
 }

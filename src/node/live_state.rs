@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +27,9 @@ pub struct Live {
     pub members: Vec<Member>,
     /// Processes outside of the profile that mount certificate files.
     pub others: Vec<Other>,
+    /// The directory of the images, if its disk is so full that the kubelet deletes those that no container has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub low_disk: Option<PathBuf>,
 }
 
 /// The process of a component.

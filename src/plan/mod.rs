@@ -976,6 +976,9 @@ impl Draft {
             let hint = "rescue that node first; or, if it is gone for good: --despite-peers";
             self.refuse(Code::Peer, &peer.name, text, hint);
         }
+        if let Some(directory) = &live.low_disk {
+            self.refuse_loss_of_images(directory, restarts, policy, profile);
+        }
         let is_fixed = |obstacle: &&Obstacle| {
             let mut commits = self.phases.commit.iter();
             obstacle.kind == ObstacleKind::Signer
@@ -994,6 +997,43 @@ impl Draft {
             }
             self.refusals.push(refusal);
         }
+    }
+
+    /// Refuses what leaves a pod without containers on a full disk: the kubelet removes them if their manifest goes or changes, and
+    /// then deletes the image.
+    fn refuse_loss_of_images(
+        &mut self,
+        directory: &Path,
+        restarts: &Restarts,
+        policy: &Policy,
+        profile: &Profile,
+    ) {
+        let mut steps = restarts.converge.iter();
+        let held_back = steps.find(|step| step.act == ProcessAction::SetAside);
+        let is_written = |path: &str| {
+            let mut commits = self.phases.commit.iter();
+            commits.any(|commit| commit.at.path() == Path::new(path))
+        };
+        // A rescue is too urgent to be refused for that risk.
+        let mut components = profile
+            .component
+            .iter()
+            .filter(|_| policy.rotation.is_some());
+        let edited = components.find(|(_, one)| one.manifest.as_deref().is_some_and(is_written));
+        let room = Remedy::from(format!("free some space: df -h {}", quoted_path(directory)));
+        let (who, when, remedy) = match (edited, held_back) {
+            (Some((who, _)), _) => (who, "when its manifest changes", room),
+            (None, Some(step)) => {
+                let remedy = room.or("repeat the command without --hold-controllers");
+                (&step.who, "while that is held back", remedy)
+            },
+            (None, None) => return,
+        };
+        let text = format!(
+            "the disk of {} is so full that the kubelet could delete the image of {who} {when}",
+            directory.display()
+        );
+        self.refuse(Code::Disk, who, text, remedy);
     }
 
     /// Refuses `sign` and `drop` if they could not restart what runs: it would not trust the new key, or still trust the former one.

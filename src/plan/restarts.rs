@@ -2,11 +2,11 @@
 //!
 //! `need` decides it for each process. One that reads a changed file only at its start (`uses` in the profile) restarts. One that
 //! reloads by itself is only checked, and restarted if it does not reload in time. The kubelet writes its own certificate and starts
-//! all static pods, so it is stopped while its files are replaced and the pods' sandboxes are removed. When it starts again, it
+//! all static pods, so it is stopped while its files are replaced and the pods' sandboxes are stopped. When it starts again, it
 //! starts all pods at once, even if the API server is down. A running kubelet would wait for the API server before it removes
 //! a pod (kubernetes/kubernetes, pkg/kubelet/kubelet.go, `deletePod`).
 
-use crate::diagnose::defect::{self, RenewBefore, Status};
+use crate::diagnose::defect::{self, Defect, RenewBefore, Status};
 use crate::diagnose::{not_reloaded, quorum};
 use crate::node::inventory::{CredentialState, Inventory, KeyChange, Placement};
 use crate::node::live_state::{Check, CheckKind, Live, Member, Obstacle, ObstacleKind, Outcome};
@@ -135,32 +135,15 @@ pub(super) fn plan(
         };
     }
     let held = held(&needs, inventory, live, profile);
+    if let Some((kubelet, _)) = &held
+        && let Some(blocked) = blocked_kubelet(kubelet, changed, inventory, profile)
+    {
+        return blocked;
+    }
     if held.is_some() {
         draft.stop_pods(&needs);
     }
-    let kept = needs.iter().filter(|(consumer, need)| {
-        policy.hold_controllers
-            && consumer.evicts
-            && matches!(need, Need::Restart(_) | Need::Start(_))
-            && (held.is_some() || !matches!(consumer.restart, RestartKind::Cri(_)))
-    });
-    let kept: Vec<&Consumer> = kept.map(|(consumer, _)| *consumer).collect();
-    let pods = kept
-        .iter()
-        .filter(|consumer| matches!(consumer.restart, RestartKind::Cri(_)));
-    for consumer in pods {
-        draft.push(
-            &consumer.id,
-            ProcessAction::SetAside,
-            "evicts the pods of nodes that do not report (--hold-controllers)",
-        );
-    }
-    for (consumer, need) in &needs {
-        if kept.iter().any(|kept| kept.id == consumer.id) {
-            draft.release(consumer);
-        }
-        draft.start(consumer, need, held.is_some());
-    }
+    draft.start_all(&needs, held.is_some(), policy);
     if profile.with_role(Role::ApiServer).is_some() {
         let steady = "all processes keep running and renew their leases";
         draft.push("node", ProcessAction::Settle, steady);
@@ -215,8 +198,8 @@ fn need(
     if policy.is_narrowed() && !concerned {
         return Need::Nothing;
     }
-    // A worker's kubelet cannot start before its requested certificate arrives. On a control plane, the kubelet is started even
-    // so if any component runs; see `blocked_start`.
+    // A worker's kubelet cannot start before its requested certificate arrives. For a control plane, see `blocked_start` and
+    // `blocked_kubelet`.
     let is_worker = profile.with_role(Role::ApiServer).is_none();
     let is_kubelet = consumer.role == Some(Role::Kubelet);
     if is_worker && is_kubelet && broken_at_start(consumer, changed, inventory).is_some() {
@@ -333,6 +316,41 @@ fn blocked_proof(
     })
 }
 
+/// No restarts, if the kubelet could not start: it would start none of the stopped pods.
+fn blocked_kubelet(
+    kubelet: &Consumer,
+    changed: &[String],
+    inventory: &Inventory,
+    profile: &Profile,
+) -> Option<Restarts> {
+    let mut consumers = profile.consumer.iter();
+    consumers.find(|consumer| matches!(consumer.restart, RestartKind::Cri(_)))?;
+    let broken = broken_at_start(kubelet, changed, inventory)?;
+    // It starts with any certificate that it can load and that has not expired (`isClientConfigStillValid` in
+    // kubernetes/kubernetes, `pkg/kubelet/certificate/bootstrap/bootstrap.go`).
+    let credential = inventory.credential(broken)?;
+    let defects = defect::of_credential(credential, inventory, RenewBefore::Expired);
+    defects.iter().find(|one| {
+        **one == Defect::KeyMismatch
+            || matches!(
+                one.status(),
+                Status::Expired | Status::Missing | Status::Unreadable
+            )
+    })?;
+    let waits = Remaining {
+        consumer: kubelet.id.clone(),
+        command: Some("rescue-kit run".to_owned()),
+        why: format!(
+            "could not start again while {broken} is left out, so this run restarts nothing; renew that or install its answer, then"
+        ),
+    };
+    Some(Restarts {
+        waits: Some(waits),
+        left_out: Some(broken.to_owned()),
+        ..Restarts::default()
+    })
+}
+
 /// A broken credential that this plan does not renew, and without which a component exits at its start.
 fn broken_at_start<'a>(
     consumer: &Consumer,
@@ -379,8 +397,8 @@ fn lost_heartbeat(live: &Live) -> bool {
 
 /// The kubelet, if it must be stopped while files are replaced, and why. That is so if it restarts anyway; if etcd restarts,
 /// which stops quickly only after its clients; or if pods restart while the API server is down, because a running kubelet would
-/// not start pods whose manifests were edited. A kubelet that neither starts the control plane nor writes its own certificate
-/// is restarted like any other component.
+/// not start pods whose manifests were edited; or while it is down itself, or the disk of the images is nearly full. A kubelet that
+/// neither starts the control plane nor writes its own certificate is restarted like any other component.
 fn held<'a>(
     needs: &[(&'a Consumer, Need)],
     inventory: &Inventory,
@@ -420,8 +438,16 @@ fn held<'a>(
         .iter()
         .filter(|(consumer, _)| matches!(consumer.restart, RestartKind::Cri(_)));
     let goes = pods.any(|(_, need)| matches!(need, Need::Restart(_) | Need::Start(_)));
-    let why = "would wait for the API server before it starts pods whose manifests were edited";
-    (goes && !is_ready(live)).then(|| (kubelet, why.to_owned()))
+    let why = if is_down(&kubelet.id, live) {
+        "does not run, and must start the pods"
+    } else if !is_ready(live) {
+        "would wait for the API server before it starts pods whose manifests were edited"
+    } else if live.low_disk.is_some() {
+        "would wait for exited containers, which keep it from deleting their images on the full disk"
+    } else {
+        return None;
+    };
+    goes.then(|| (kubelet, why.to_owned()))
 }
 
 /// Whether the API server reported that it is ready.
@@ -441,6 +467,33 @@ struct Draft<'a> {
 }
 
 impl Draft<'_> {
+    /// Starts the components in their order. With `--hold-controllers`, those that evict pods wait for the nodes.
+    fn start_all(&mut self, needs: &[(&Consumer, Need)], is_held: bool, policy: &Policy) {
+        let kept = needs.iter().filter(|(consumer, need)| {
+            policy.hold_controllers
+                && consumer.evicts
+                && matches!(need, Need::Restart(_) | Need::Start(_))
+                && (is_held || !matches!(consumer.restart, RestartKind::Cri(_)))
+        });
+        let kept: Vec<&Consumer> = kept.map(|(consumer, _)| *consumer).collect();
+        let pods = kept
+            .iter()
+            .filter(|consumer| matches!(consumer.restart, RestartKind::Cri(_)));
+        for consumer in pods {
+            self.push(
+                &consumer.id,
+                ProcessAction::SetAside,
+                "evicts the pods of nodes that do not report (--hold-controllers)",
+            );
+        }
+        for (consumer, need) in needs {
+            if kept.iter().any(|kept| kept.id == consumer.id) {
+                self.release(consumer);
+            }
+            self.start(consumer, need, is_held);
+        }
+    }
+
     /// Stops the pods that have to restart while the kubelet is stopped; clients before servers, so that each stops quickly.
     fn stop_pods(&mut self, needs: &[(&Consumer, Need)]) {
         let etcd_goes = needs.iter().any(|(consumer, need)| {
@@ -453,7 +506,7 @@ impl Draft<'_> {
             match need {
                 Need::Restart(why) => self.push(&consumer.id, ProcessAction::Stop, why),
                 Need::Start(_) => {
-                    let why = "the kubelet would wait for its exited containers";
+                    let why = "does not run, and may be about to start with the former files";
                     self.push(&consumer.id, ProcessAction::Stop, why);
                 },
                 _ if etcd_goes && consumer.role == Some(Role::ApiServer) => {

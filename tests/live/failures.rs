@@ -32,7 +32,7 @@ fn working(lab: &ControlPlane) -> BTreeSet<String> {
 }
 
 /// The id of the first step in a plan that applies `act` to the process `who`.
-fn step(plan: &serde_json::Value, who: &str, act: &str) -> String {
+pub(crate) fn step(plan: &serde_json::Value, who: &str, act: &str) -> String {
     let phases = &plan["plan"]["phases"];
     let mut steps = phases["converge"].as_array().unwrap().iter();
     let is = |step: &&serde_json::Value| {

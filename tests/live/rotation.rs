@@ -388,6 +388,21 @@ fn a_phase_that_could_restart_nothing_is_refused_until_a_run_has_made_an_adminis
 }
 
 #[test]
+fn no_run_stops_a_kubelet_that_could_not_start_again() {
+    let lab = ControlPlane::one();
+    begin(&lab, &["ca"]);
+    lab.lab("expire", &["--", "-only", "kubelet-client"]);
+    let before = lab.kubelet("cp1");
+    turn(&lab, "cp1", "trust").says("could not start again while kubelet-client is left out");
+    assert_eq!(lab.kubelet("cp1"), before);
+    assert!(lab.listens("cp1", "6443"));
+    lab.kit("cp1", &["run", "--yes"]).ok();
+    turn(&lab, "cp1", "trust").ok();
+    turn(&lab, "cp1", "sign").ok();
+    lab.assert_recovered("cp1");
+}
+
+#[test]
 fn a_kubelet_that_still_trusts_a_dropped_ca_is_noticed_and_restarted() {
     let lab = ControlPlane::one();
     begin(&lab, &["ca"]);

@@ -54,14 +54,25 @@ impl ProcessController<'_> {
     /// Returns whether the pod stopped. A kubelet that has not reached the API server since it started stops no pods.
     pub(super) fn cycle_manifest(&self, consumer: &Consumer) -> Result<bool, ConvergeError> {
         self.set_aside(consumer)?;
-        let own = self.inventory.live.iter().flat_map(|live| &live.ports);
-        let own: Vec<_> = own.filter(|port| port.consumer == consumer.id).collect();
         let silent = wait_for(self.until(STOP_TIMEOUT), TICK, || {
-            let mut seen = own.iter().map(|port| ports::served(port.at, None, ANSWER));
-            seen.all(|served| served == Observed::Absent).then_some(())
+            (consumer.serves.is_empty() || self.is_silent(consumer)).then_some(())
         });
         self.put_back(consumer)?;
         Ok(silent.is_some())
+    }
+
+    /// Whether a pod has a manifest, and keeps its image while that is hidden.
+    pub(super) fn may_hide(&self, consumer: &Consumer) -> bool {
+        let mut live = self.inventory.live.iter();
+        self.manifest(consumer).is_ok() && live.all(|live| live.low_disk.is_none())
+    }
+
+    /// Whether a component has ports, and all are closed.
+    pub(super) fn is_silent(&self, consumer: &Consumer) -> bool {
+        let all = self.inventory.live.iter().flat_map(|live| &live.ports);
+        let mut own = all.filter(|port| port.consumer == consumer.id).peekable();
+        own.peek().is_some()
+            && own.all(|port| ports::served(port.at, None, ANSWER) == Observed::Absent)
     }
 
     /// Waits until the kubelets of all nodes report.

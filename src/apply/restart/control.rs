@@ -6,11 +6,11 @@ use crate::apply::journal::Converged;
 use crate::apply::restart::{ConvergeError, ProcessController, TICK, control};
 use crate::host::clock;
 use crate::host::command;
-use crate::host::cri::{ContainerState, Cri};
+use crate::host::cri::{Container, ContainerState, CriError};
 use crate::host::systemd;
 use crate::node::profile::{Consumer, RestartKind, Role};
 use crate::observe::clients::with_causes;
-use crate::observe::live::processes;
+use crate::observe::live::{obstacles, processes};
 
 /// How long a unit may take to stop or start.
 const UNIT: Duration = Duration::from_secs(90);
@@ -31,13 +31,14 @@ impl ProcessController<'_> {
                 if self.manifest(consumer).is_ok() {
                     self.put_back(consumer)?;
                 }
-                let stopped = match self.remove_pod(consumer, name) {
-                    Err(_)
-                        if self.manifest(consumer).is_ok() && self.cycle_manifest(consumer)? =>
-                    {
+                let stopped = self.stop_pod(consumer, name);
+                let stopped = match stopped.map_err(|error| with_causes(&error)) {
+                    // Without the manifest, the kubelet would remove the containers that keep the image.
+                    Err(why) if self.is_silent(consumer) => format!("does not listen ({why})"),
+                    Err(_) if self.may_hide(consumer) && self.cycle_manifest(consumer)? => {
                         "its manifest was hidden and restored".to_owned()
                     },
-                    removed => removed?,
+                    stopped => stopped.map_err(|why| control("stop", &consumer.id, why))?,
                 };
                 done.seen.push(stopped);
             },
@@ -118,46 +119,44 @@ impl ProcessController<'_> {
         }
     }
 
-    /// Removes the sandboxes of a static pod after its containers had their grace period. Also removes those of exited pods,
-    /// because the kubelet would wait for them.
-    fn remove_pod(&self, consumer: &Consumer, name: &str) -> Result<String, ConvergeError> {
-        let fail = |why: String| control("stop", &consumer.id, why);
-        let mut cri = self
-            .access()
-            .runtime()
-            .map_err(|error| fail(with_causes(&error)))?;
-        let remove = |cri: &mut Cri| -> Result<usize, crate::host::cri::CriError> {
-            let node = self.inventory.node_name();
-            let sandboxes = cri.sandboxes()?;
-            let own = sandboxes.iter().filter(|pod| {
-                pod.namespace == "kube-system" && processes::is_pod(&pod.name, name, node)
-            });
-            let own: Vec<&str> = own
-                .filter(|pod| {
-                    pod.labels
-                        .get("component")
-                        .is_none_or(|label| label == name)
-                })
-                .map(|pod| pod.id.as_str())
-                .collect();
-            if consumer.grace > 0 {
-                let containers = cri.containers()?;
-                let running = containers.iter().filter(|container| {
-                    own.contains(&container.sandbox.as_str())
-                        && container.state == ContainerState::Running
-                });
-                for container in running {
-                    cri.stop_container(&container.id, Duration::from_secs(consumer.grace.into()))?;
-                }
+    /// Stops the sandboxes of a static pod after its containers had their grace period.
+    ///
+    /// The exited containers stay if possible: on a full disk, the kubelet deletes the images that no container has
+    /// (kubernetes/kubernetes, `pkg/kubelet/images/image_gc_manager.go`), and a node without a registry cannot get them back. They
+    /// are removed if the kubelet would wait before it replaces them; one that starts anew has forgotten its back-off. They are also
+    /// removed if the clock was set back since they were made: the kubelet would take them for newer than their replacements.
+    fn stop_pod(&self, consumer: &Consumer, name: &str) -> Result<String, CriError> {
+        let mut cri = self.access().runtime()?;
+        let mut sandboxes = cri.sandboxes()?;
+        sandboxes.retain(|pod| {
+            let component = pod.labels.get("component");
+            pod.namespace == "kube-system"
+                && processes::is_pod(&pod.name, name, self.inventory.node_name())
+                && component.is_none_or(|label| label == name)
+        });
+        let mut containers = cri.containers()?;
+        containers.retain(|one| sandboxes.iter().any(|pod| pod.id == one.sandbox));
+        let now_ns = clock::now_ns();
+        let is_ahead = sandboxes.iter().any(|pod| pod.created_ns > now_ns)
+            || containers.iter().any(|one| one.created_ns > now_ns);
+        let keeps = !is_ahead
+            && (self.is_holding.get()
+                || !may_back_off(&containers, now_ns)
+                || obstacles::low_disk(&self.access(), &mut cri).is_some());
+        let running = containers
+            .iter()
+            .filter(|one| consumer.grace > 0 && one.state == ContainerState::Running);
+        for container in running {
+            cri.stop_container(&container.id, Duration::from_secs(consumer.grace.into()))?;
+        }
+        for sandbox in &sandboxes {
+            cri.stop_sandbox(&sandbox.id)?;
+            if !keeps {
+                cri.remove_sandbox(&sandbox.id)?;
             }
-            for sandbox in &own {
-                cri.stop_sandbox(sandbox)?;
-                cri.remove_sandbox(sandbox)?;
-            }
-            Ok(own.len())
-        };
-        let removed = remove(&mut cri).map_err(|error| fail(with_causes(&error)))?;
-        Ok(format!("{removed} sandbox(es) removed"))
+        }
+        let how = if keeps { "stopped" } else { "removed" };
+        Ok(format!("{} sandbox(es) {how}", sandboxes.len()))
     }
 
     /// Remembers when the process that may hold this lease was stopped.
@@ -167,6 +166,15 @@ impl ProcessController<'_> {
             stopped.push((lease.clone(), clock::now_ns()));
         }
     }
+}
+
+/// Whether a running kubelet may wait before it starts a pod's containers again. It does so for up to five minutes if it has restarted
+/// one of them in the last ten (`doBackOff` in `pkg/kubelet/kuberuntime/kuberuntime_manager.go`).
+fn may_back_off(containers: &[Container], now_ns: i64) -> bool {
+    const TEN_MINUTES_NS: i64 = 600 * 1_000_000_000;
+    let mut all = containers.iter();
+    !all.clone().any(|one| one.state == ContainerState::Running)
+        || all.any(|one| now_ns - one.created_ns < TEN_MINUTES_NS)
 }
 
 /// Kills a unit's old process after its grace period: a stopping API server waits up to a minute for its clients' watches, and
@@ -204,4 +212,34 @@ fn run(argv: &[String], consumer: &Consumer) -> Result<(), ConvergeError> {
 
 pub(super) fn millis(since: Instant) -> u64 {
     u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kubelet_does_not_wait_for_a_container_that_has_run_for_ten_minutes() {
+        let made = |state, seconds_ago: i64| Container {
+            id: String::new(),
+            sandbox: String::new(),
+            name: String::new(),
+            pod: String::new(),
+            namespace: String::new(),
+            attempt: 1,
+            image: String::new(),
+            state,
+            created_ns: -seconds_ago * 1_000_000_000,
+            labels: [].into(),
+        };
+        let former = made(ContainerState::Exited, 9000);
+        for (state, seconds_ago, waits) in [
+            (ContainerState::Running, 601, false),
+            (ContainerState::Running, 599, true),
+            (ContainerState::Exited, 601, true),
+        ] {
+            let pod = [former.clone(), made(state, seconds_ago)];
+            assert_eq!(may_back_off(&pod, 0), waits, "{state:?} {seconds_ago}");
+        }
+    }
 }

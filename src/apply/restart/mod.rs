@@ -75,6 +75,8 @@ pub struct ProcessController<'a> {
     pub deadline: Option<Instant>,
     /// The leases of the processes that this run stopped: their names and the times.
     stopped: RefCell<Vec<(String, i64)>>,
+    /// Whether the kubelet is stopped during the present step.
+    pub(super) is_holding: Cell<bool>,
     /// Whether no administrator's credential may look at the cluster.
     is_blind: Cell<bool>,
     /// Whether etcd has no quorum, so that only this node can be checked.
@@ -100,6 +102,7 @@ impl<'a> ProcessController<'a> {
             tell,
             deadline,
             stopped: RefCell::default(),
+            is_holding: Cell::new(false),
             is_blind: Cell::new(false),
             local: Cell::new(false),
             silent: RefCell::default(),

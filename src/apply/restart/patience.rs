@@ -37,10 +37,13 @@ pub(super) struct Patience<'a> {
 
 impl<'a> Patience<'a> {
     pub(super) fn new(controller: &ProcessController, consumer: Option<&'a Consumer>) -> Self {
-        let exits = consumer.and_then(|consumer| controller.exits(consumer));
+        let exits = consumer.and_then(|consumer| {
+            let down = controller.exits(consumer).map(|(exits, _)| exits);
+            down.or_else(|| controller.attempt(consumer))
+        });
         Self {
             consumer,
-            exits: exits.map_or(0, |(exits, _)| exits),
+            exits: exits.unwrap_or(0),
             looked: Instant::now(),
             refusal: None,
         }
@@ -115,6 +118,16 @@ impl<'a> Patience<'a> {
 }
 
 impl ProcessController<'_> {
+    /// How many containers a static pod had before its newest one.
+    fn attempt(&self, consumer: &Consumer) -> Option<u64> {
+        let RestartKind::Cri(name) = &consumer.restart else {
+            return None;
+        };
+        let all = self.access().runtime().ok()?.containers().ok()?;
+        let newest = processes::newest(name, self.inventory.node_name(), &all)?;
+        Some(newest.attempt.into())
+    }
+
     /// How often a process that does not run now has exited since its last start by hand, and why; `None` if it runs.
     fn exits(&self, consumer: &Consumer) -> Option<(u64, String)> {
         let (exits, status, log) = match &consumer.restart {

@@ -283,6 +283,15 @@ impl Cri {
         Ok(answer.is_some_and(|answer| answer.image.is_some()))
     }
 
+    /// A directory on the file system of the images.
+    pub fn image_directory(&mut self) -> Result<Option<PathBuf>, CriError> {
+        let path = "/runtime.v1.ImageService/ImageFsInfo";
+        let answer: proto::ImageFsInfoResponse =
+            self.call("ImageFsInfo", path, &proto::Empty {}, self.timeout)?;
+        let mut all = answer.image_filesystems.into_iter();
+        Ok(all.find_map(|one| Some(one.fs_id?.mountpoint.into())))
+    }
+
     fn sandbox(&self, call: &'static str, id: &str) -> Result<(), CriError> {
         let question = proto::PodSandboxRequest {
             pod_sandbox_id: id.to_owned(),

@@ -202,11 +202,29 @@ pub(super) struct ImageStatusResponse {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct ImageFsInfoResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) image_filesystems: Vec<FilesystemUsage>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct FilesystemUsage {
+    #[prost(message, optional, tag = "2")]
+    pub(super) fs_id: Option<FilesystemIdentifier>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct FilesystemIdentifier {
+    #[prost(string, tag = "1")]
+    pub(super) mountpoint: String,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Image {
     #[prost(string, tag = "1")]
     pub(super) id: String,
 }
 
-/// A response without fields that rescue-kit reads.
+/// A message without fields that rescue-kit uses.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Empty {}

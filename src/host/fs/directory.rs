@@ -188,6 +188,14 @@ impl Disk {
         (space.f_files > 0).then_some(space.f_ffree)
     }
 
+    /// How many percent of a file system are available to users, as the kubelet counts: of its bytes, and of its inodes if it limits them.
+    pub fn available(&self, directory: &Path) -> Option<(u64, Option<u64>)> {
+        let space = rustix::fs::fstatvfs(&self.nearest(directory).ok()?).ok()?;
+        let percent = |part: u64, all| part.saturating_mul(100).checked_div(all);
+        let bytes = percent(space.f_bavail, space.f_blocks)?;
+        Some((bytes, percent(space.f_ffree, space.f_files)))
+    }
+
     /// Checks, without writing, that files can be created in a directory or its nearest existing parent. The error says whether
     /// the file system is read-only or the permission is missing.
     pub fn writable(&self, directory: &Path) -> Result<(), StoreError> {

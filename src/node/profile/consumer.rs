@@ -72,7 +72,7 @@ pub struct Serves {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum RestartKind {
-    /// A static pod: the container runtime removes its sandbox, and the kubelet starts it again.
+    /// A static pod: the container runtime stops its sandbox, and the kubelet starts it again.
     Cri(String),
     Systemd(String),
     /// An absolute path and its arguments, run without a shell.

@@ -51,6 +51,9 @@ pub(crate) fn look(disk: &Disk, profile: &Profile, inventory: &Inventory, depth:
     let mut cri = runtime(&files, &mut live.obstacles);
     live.consumers = processes::look(&files, cri.as_mut(), &mut live.obstacles);
     obstacles::look(&files, cri.as_mut(), &mut live.obstacles);
+    live.low_disk = cri
+        .as_mut()
+        .and_then(|cri| obstacles::low_disk(&files, cri));
     live.others = processes::others(&files, cri.as_mut());
     live.obstacles.extend(obstacles::no_ports());
     live.obstacles.extend(obstacles::taken_ports(&live));

@@ -407,6 +407,31 @@ fn images(access: &Access, pods: &[(String, Needs)], cri: &mut Cri, obstacles: &
     }
 }
 
+/// The directory of the images, if so little of its disk is left that the kubelet deletes unused ones, or is about to. The defaults are
+/// those of kubernetes/kubernetes, `pkg/kubelet/eviction/defaults_linux.go`; they also stand in for limits in bytes.
+pub(crate) fn low_disk(access: &Access, cri: &mut Cri) -> Option<PathBuf> {
+    let percent = |name: &str, unit: &str| -> Option<u64> {
+        let fact = access
+            .inventory
+            .facts
+            .first(&format!("flag:kubelet:{name}"))?;
+        let whole = fact.value.strip_suffix(unit)?.split('.').next()?;
+        whole.parse().ok()
+    };
+    let limit =
+        |signal: &str, usual| percent(&format!("evictionHard.{signal}"), "%").unwrap_or(usual);
+    let most_used = percent("imageGCHighThresholdPercent", "").unwrap_or(85);
+    let least = limit("imagefs.available", 15)
+        .max(limit("nodefs.available", 10))
+        .max(100_u64.saturating_sub(most_used));
+    let directory = cri.image_directory().ok()??;
+    let (bytes, inodes) = access.disk.available(&directory)?;
+    // With a margin of one percent. A limit of 0 turns the deletion off.
+    let reaches = |left: u64, least: u64| least > 0 && left <= least + 1;
+    let lacks_inodes = inodes.is_some_and(|left| reaches(left, limit("nodefs.inodesFree", 5)));
+    (reaches(bytes, least) || lacks_inodes).then_some(directory)
+}
+
 /// The command that returns to the manifest before an upgrade that did not end, if its images are on this node.
 fn former_manifest(access: &Access, component: &str, cri: &mut Cri) -> Option<String> {
     let manifest = access
