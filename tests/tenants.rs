@@ -964,7 +964,39 @@ fn the_holder_of_an_intermediate_ca_gets_nothing_requested_from_the_ca_above() {
         &out,
     ])
     .exits(5)
+    .says("was signed only by an intermediate CA, whose holder may have written it")
     .says("would get new rights");
+}
+
+#[test]
+fn trust_of_vcluster_is_undone_if_the_new_key_does_not_come() {
+    let node = exported("vcluster", "expired");
+    node.run(&["run", "--yes"]).exits(0);
+    let before = node.read("certs.yaml");
+    let desk = TempDir::new().unwrap();
+    let new = desk.path().join("new").display().to_string();
+    let begin = [
+        "ca",
+        "rotate",
+        "begin",
+        "ca",
+        "--out",
+        &new,
+        "--key-algorithm",
+        "ecdsa-p256",
+        "--yes",
+    ];
+    node.run(&begin).exits(0);
+    fs::remove_file(desk.path().join("new/ca.key")).unwrap();
+    let turn = |phase| node.run(&["ca", "rotate", phase, "ca", "--from", &new, "--yes"]);
+    turn("trust").exits(0);
+    assert_ne!(node.read("certs.yaml"), before);
+    turn("sign")
+        .exits(5)
+        .says("this control plane always signs")
+        .says("undo the phase trust: rescue-kit rollback");
+    node.run(&["rollback", "--yes"]).exits(0);
+    assert_eq!(node.read("certs.yaml"), before);
 }
 
 /// Its controller manager always signs.

@@ -125,7 +125,7 @@ fn save(target: &Target, out: &Path, plan: &Plan) -> Result<(), Failure> {
     let bytes = plan.to_json();
     RunDir::on_host(parent)?.write(name, &bytes)?;
     let digest = Digest::of(&bytes);
-    origin::record_newest(target, origin::Kind::Plan, digest, "");
+    origin::record_newest(target, origin::Kind::Plan, digest, None);
     warn_if_unrecorded(target, origin::Kind::Plan, digest);
     Ok(())
 }

@@ -175,9 +175,9 @@ pub struct AuthorityState {
     /// Files that hold several certificates, although the controller manager signs with them: it exits unless there is one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub crowded: Vec<PathBuf>,
-    /// The paths by which flags for tokens name a file of its key.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub token_keys: Vec<PathBuf>,
+    /// A component, its flag for tokens and the path in that flag, if the path leads to a file of this CA's key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_flag: Option<(String, String, PathBuf)>,
     /// Copies of the key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<PathBuf>,

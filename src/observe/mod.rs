@@ -158,7 +158,7 @@ pub fn observe(
     share_names(&reader, writers.owner, &mut credentials)?;
     let key_pairs = key_pairs(&reader, profile, &facts)?;
     for ca in &mut authorities {
-        ca.token_keys = token_keys(&reader, writers.owner, ca, &key_pairs, &facts)?;
+        ca.token_flag = token_flag(&reader, writers.owner, ca, &key_pairs, &facts)?;
     }
     let id = identity(&reader, &facts, &authorities)?;
     let search = || found::search(&reader, profile, &reader.paths());
@@ -326,7 +326,7 @@ fn authorities(
             copies: Vec::new(),
             signing: Vec::new(),
             crowded: Vec::new(),
-            token_keys: Vec::new(),
+            token_flag: None,
             keys: Vec::new(),
             aliases: Vec::new(),
             new_key: None,
@@ -479,30 +479,29 @@ fn copies_of_key(
     Ok(copies)
 }
 
-/// The paths in flags for tokens that lead to a file of a CA's key.
-fn token_keys(
+/// The first flag for tokens that leads to a file of a CA's key, with its component and path.
+fn token_flag(
     reader: &Reader,
     owner: u32,
     ca: &AuthorityState,
     pairs: &[KeyPairState],
     facts: &Facts,
-) -> Result<Vec<PathBuf>, StoreError> {
+) -> Result<Option<(String, String, PathBuf)>, StoreError> {
     let own = ca.key.present().map(|key| key.public);
     let mut keys = pairs.iter().filter_map(|pair| pair.private.present());
     // Links are followed only if they can lead there.
     let is_shared = keys.any(|key| Some(key.public) == own);
-    let mut found = Vec::new();
-    for (_, flag, file) in facts.inputs() {
+    for (component, flag, file) in facts.inputs() {
         let path = PathBuf::from(&file.value);
         if flag.starts_with("service-account-")
             && (path == ca.key_path
                 || ca.keys.contains(&path)
                 || is_shared && is_known_file(reader, owner, (&ca.key_path, &ca.keys), &path)?)
         {
-            found.push(path);
+            return Ok(Some((component.to_owned(), flag.to_owned(), path)));
         }
     }
-    Ok(found)
+    Ok(None)
 }
 
 /// Whether a path is a second name of one of a CA's files, as with `pki` and `ssl` of kubespray.

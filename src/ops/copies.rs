@@ -100,7 +100,7 @@ pub fn write_backup(
     let kept = write(&to.open()?, to.readers, name, &mut |file| {
         Ok(file.write_all(&packed)?)
     })?;
-    origin::record_newest(target, origin::Kind::Backup, kept.sha256, name);
+    origin::record_newest(target, origin::Kind::Backup, kept.sha256, Some(name));
     Ok((kept, backup))
 }
 

@@ -80,10 +80,11 @@ impl Kind {
     }
 }
 
-/// Records that this node made a file with this digest. `name` is that of a backup, and otherwise empty.
+/// Records that this node made a file with this digest, and the name of a backup.
 ///
 /// Ignores errors: on a disk that cannot be written, the operator types the digest later.
-pub fn record(target: &Target, digest: Digest, name: &str) {
+pub fn record(target: &Target, digest: Digest, name: Option<&str>) {
+    let name = name.unwrap_or_default();
     let directory = target.state.run_dir(&digests(target), true);
     directory
         .and_then(|directory| directory.write(&digest.to_string(), name.as_bytes()))
@@ -91,7 +92,7 @@ pub fn record(target: &Target, digest: Digest, name: &str) {
 }
 
 /// Records that this node made a plan or a copy of a backup, and no other since.
-pub fn record_newest(target: &Target, kind: Kind, digest: Digest, name: &str) {
+pub fn record_newest(target: &Target, kind: Kind, digest: Digest, name: Option<&str>) {
     // In this order, a crash or a full disk leaves a file that the node does not know, not one that seems to be earlier than the last.
     if supersede(target, kind, digest) {
         record(target, digest, name);

@@ -52,7 +52,7 @@ pub fn make_backup(
     // At the same time, so that the disk syncs both at once.
     parallel::both(
         || dir.write(&name, &packed),
-        || origin::record(target, sha256, &name),
+        || origin::record(target, sha256, Some(&name)),
     )
     .0?;
     let prove = || {

@@ -188,6 +188,31 @@ fn a_copy_without_read_permission_is_refused() {
         .says("CA ca (/etc/kubernetes/pki/ca.key) has a private key that permission denied");
 }
 
+/// He cannot give a file to the user of a component.
+#[test]
+fn a_user_gets_a_lost_key_into_his_own_copy() {
+    let node = Node::real("p256", "fresh");
+    let key = "etc/kubernetes/pki/etcd/server.key";
+    let script = format!(
+        r"sed -i 's/^  securityContext:/&\n    runAsUser: 997/' etc/kubernetes/manifests/etcd.yaml
+        rm {key}; chmod go+rx ..; chown -hR 990:990 ."
+    );
+    other("sh", &["-ec", &script], &node.root).exits(0);
+    let setpriv = [
+        "setpriv",
+        "--reuid",
+        "990",
+        "--regid",
+        "990",
+        "--clear-groups",
+    ];
+    bounded_on(node.root.to_str().unwrap(), &["run", "--yes"], &setpriv).exits(0);
+    assert_eq!(
+        other("stat", &["-c", "%u", key], &node.root).stdout,
+        "990\n"
+    );
+}
+
 #[test]
 fn a_state_directory_that_links_out_of_the_root_is_refused() {
     let node = Node::real("p256", "expired");

@@ -139,6 +139,19 @@ fn another_cas_key_signs_nothing() {
     lab.assert_recovered("cp1");
 }
 
+#[test]
+fn the_hint_of_inspect_prints_a_lost_ca_certificate() {
+    let lab = ControlPlane::one();
+    let held = lab.shell("cp1", "cd /etc/kubernetes/pki; cat ca.crt; rm ca.crt");
+    let (_, report) = lab.json("cp1", &["inspect"]);
+    let mut findings = report["findings"].as_array().unwrap().iter();
+    let found = findings.find(|found| found["code"] == "RK0103" && found["subject"] == "ca");
+    let hint = found.unwrap()["hint"].as_str().unwrap();
+    let (_, line) = hint.split_once(": ").unwrap();
+    let line = line.split("; ").next().unwrap();
+    assert_eq!(lab.shell("cp1", line), held);
+}
+
 /// The `ConfigMap`s from which pods, aggregated APIs and joining nodes read the CA contain the one in `ca.crt`.
 fn assert_api_holds_the_ca(lab: &ControlPlane, node: &str) {
     let ca = lab.shell(node, "cat /etc/kubernetes/pki/ca.crt");

@@ -45,6 +45,13 @@ const RENEW: &str = r#"
         "$KIT" --kubeconfig rescuer.conf --tenant tenant-a --state-dir "$0/state" run --yes || status=$?
     mkdir after
     kubectl --namespace tenant-a get secrets --output yaml >after/secrets.yaml
+    # The hint for an export with other Secrets in it.
+    mkdir mixed
+    kubectl --namespace tenant-a create secret generic password
+    kubectl --namespace tenant-a get secrets --output yaml >mixed/secrets.yaml
+    hint=$("$KIT" --root mixed run --yes --output json | grep --only-matching 'kubectl -n NAMESPACE [^"]*')
+    (cd mixed && sed 's/NAMESPACE/tenant-a/; s/TENANT/tenant/g' <<<"$hint" | sh -e)
+    "$KIT" --root mixed run --yes
     exit $status
 "#;
 

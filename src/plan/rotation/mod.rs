@@ -17,7 +17,6 @@ use std::path::{Path, PathBuf};
 use crate::diagnose::ca_generations::{Generations, Position, is_of, leaves_of_other_cas};
 use crate::diagnose::defect::{RenewBefore, other_cas};
 use crate::diagnose::finding::{Code, Finding, Severity};
-use crate::node::facts::Fact;
 use crate::node::inventory::{
     AuthorityState, CredentialState, Inventory, KeyChange, Placement, PublicKey,
 };
@@ -145,8 +144,8 @@ pub(super) fn turn(
             "first give the API server a file of public keys: --service-account-key-file",
         );
     }
-    if let Some((component, flag, file)) = key_for_tokens(authority, inventory) {
-        let file = &file.value;
+    if let Some((component, flag, file)) = &authority.token_flag {
+        let file = file.display();
         return refuse(
             &format!("has its key in {file}, which {component} also uses for tokens (--{flag})"),
             "first let all flags that name that file for tokens name a copy of it, and restart their components; after the rotation, replace that copy (`sa rotate`)",
@@ -174,17 +173,6 @@ pub(super) fn turn(
             "name the directory of the new CA: --from DIR",
         ),
     }
-}
-
-/// The flag by which a component signs or verifies tokens with a key file that a rotation of this CA replaces.
-fn key_for_tokens<'a>(
-    authority: &AuthorityState,
-    inventory: &'a Inventory,
-) -> Option<(&'a str, &'a str, &'a Fact)> {
-    inventory.facts.inputs().find(|(_, flag, file)| {
-        let mut keys = authority.token_keys.iter();
-        flag.starts_with("service-account-") && keys.any(|key| key == Path::new(&file.value))
-    })
 }
 
 /// The dropped CAs whose issuer stays trusted. A client can send such a CA along with its certificate.

@@ -123,7 +123,7 @@ pub(super) fn stop_signing(
 ) -> Result<Vec<(String, Replacement)>, Finding> {
     let own = own_file(authority);
     if !authority.signing.is_empty() {
-        let text = "must keep signing in this control plane, which so needs the key of the new CA";
+        let text = "cannot be dropped without the key of the new CA, because this control plane always signs";
         let hint = "with that key in the directory: rescue-kit ca rotate sign --from DIR";
         return Err(refusal(authority, text, hint));
     }
@@ -133,11 +133,10 @@ pub(super) fn stop_signing(
     let is_own = |path: &PathBuf| keys().chain(certs()).any(|known| known == path);
     // The flags go in pairs, also if one names its file by a link.
     let pair_of = |flag: &str| flag.replace("key-file", "cert-file");
-    let own_flags = all_flags(inventory)
-        .into_iter()
-        .filter(|(_, path)| is_own(path));
-    let pairs: BTreeSet<String> = own_flags.map(|(flag, _)| pair_of(&flag)).collect();
-    let values: Values = all_flags(inventory)
+    let flags = all_flags(inventory);
+    let own_flags = flags.iter().filter(|(_, path)| is_own(path));
+    let pairs: BTreeSet<String> = own_flags.map(|(flag, _)| pair_of(flag)).collect();
+    let values: Values = flags
         .into_iter()
         .filter(|(flag, _)| pairs.contains(&pair_of(flag)))
         .map(|(flag, _)| (flag, None))

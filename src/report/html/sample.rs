@@ -205,7 +205,7 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
             copies: Vec::new(),
             signing: Vec::new(),
             crowded: Vec::new(),
-            token_keys: Vec::new(),
+            token_flag: None,
             keys: Vec::new(),
             aliases: Vec::new(),
             id: "ca".to_owned(),
