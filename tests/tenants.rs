@@ -517,6 +517,42 @@ fn a_manifest_that_kubectl_could_take_for_another_file_is_refused() {
     node.run(&["run", "--yes"]).exits(5).says("is a link");
 }
 
+/// With each of these, kubectl could be made to read another object than rescue-kit.
+#[test]
+fn an_export_that_kubectl_would_not_write_is_refused() {
+    for (edit, words) in [
+        ("s/^items:/a: \\&a:b c\\n&/", "has an anchor or a tag"),
+        ("s/^items:/a: !!binary YQ==\\n&/", "has an anchor or a tag"),
+        (
+            "s/^items:/\u{feff}# a\\n&/",
+            "that programs read differently",
+        ),
+        (
+            "s/^kind: List/kind: ClusterRoleBinding/",
+            "but also ClusterRoleBinding",
+        ),
+    ] {
+        let node = exported("cluster-api", "expired");
+        other("sed", &["-i", edit, "secrets.yaml"], &node.root).exits(0);
+        node.run(&["run", "--yes"]).exits(5).says(words);
+    }
+    let node = exported("cluster-api", "expired");
+    other("truncate", &["-s", "-1", "secrets.yaml"], &node.root).exits(0);
+    node.run(&["run", "--yes"])
+        .exits(5)
+        .says("has no line end after its last line");
+}
+
+/// The printed command would name the directory beside it.
+#[test]
+fn an_export_in_a_directory_with_an_invisible_letter_is_refused() {
+    let node = exported("cluster-api", "expired");
+    let line = "mkdir ../t\u{200b}; cp secrets.yaml ../t\u{200b}; cd ../t\u{200b}; \"$0\" --root . run --yes";
+    other("sh", &["-ec", line, BINARY], &node.root)
+        .exits(5)
+        .says("cannot be printed as it is");
+}
+
 /// `kubectl get secret -l LABEL -o yaml` ends a list in this way.
 #[test]
 fn a_list_as_kubectl_prints_it_is_renewed() {

@@ -684,12 +684,8 @@ fn meta(commit: &Commit, before: &Observed<Version>) -> (Meta, Times) {
     match (&commit.meta, before.present()) {
         (MetaPlan::Restore(meta), _) => (meta.clone(), Times::Restore),
         (MetaPlan::Keep, Some(version)) => {
-            // Since the plan, the owner of the directory may have put a copy there that he can read.
-            let mut meta = commit.expect.present().unwrap_or(version).meta.clone();
-            if meta.uid == version.meta.uid {
-                meta.mode &= version.meta.mode;
-            }
-            (meta, Times::Now)
+            let planned = commit.expect.present().unwrap_or(version);
+            (allowed_by_both(&planned.meta, &version.meta), Times::Now)
         },
         (MetaPlan::Create { mode, owner }, _) => {
             let (uid, gid) = owner.unwrap_or_else(process_owner);
@@ -705,6 +701,36 @@ fn meta(commit: &Commit, before: &Observed<Version>) -> (Meta, Times) {
         },
         (MetaPlan::Keep, None) => (default_meta(), Times::Now),
     }
+}
+
+/// The metadata of the plan, without the rights that the file has lost since. The present ones alone do not count: the owner of the
+/// directory may have put a copy there that he can read.
+fn allowed_by_both(planned: &Meta, now: &Meta) -> Meta {
+    const ACL: &str = "system.posix_acl_access";
+    let (own_user, own_group) = process_owner();
+    let mut meta = planned.clone();
+    if planned.uid == now.uid {
+        meta.mode &= now.mode;
+    } else {
+        meta.uid = own_user;
+        meta.mode &= now.mode | 0o700;
+    }
+    if planned.gid != now.gid {
+        meta.gid = own_group;
+        meta.mode &= !0o070;
+    }
+    if planned.attributes.get(ACL) != now.attributes.get(ACL) {
+        meta.attributes.remove(ACL);
+        if (planned.uid, planned.gid) == (now.uid, now.gid) {
+            // Only the owner or root can have changed it.
+            let acl = now.attributes.get(ACL).cloned();
+            meta.attributes.extend(acl.map(|acl| (ACL.to_owned(), acl)));
+        } else {
+            // With an ACL, the bits of the group stand for all its entries.
+            meta.mode &= !0o070;
+        }
+    }
+    meta
 }
 
 fn default_meta() -> Meta {

@@ -206,9 +206,11 @@ pub fn begun(name: &str) -> Option<Utc> {
     Utc::parse(&format!("{year}-{month}-{day}T{hour}:{minute}:{second}Z"))
 }
 
-/// Whether a text may be a run's name; rejects paths.
+/// Whether a text may be a run's name; rejects paths, and what would be a flag in a hint.
 pub fn is_name(text: &str) -> bool {
-    text.len() > 8 && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
+    text.len() > 8
+        && !text.starts_with('-')
+        && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
 }
 
 pub fn json<T: serde::Serialize>(value: &T) -> String {

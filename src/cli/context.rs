@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
-use std::thread::JoinHandle;
+use std::thread::{self, JoinHandle};
 
 use serde::Serialize;
 use zeroize::Zeroizing;
@@ -45,7 +45,7 @@ pub(super) struct Context<'a> {
 
 /// The digest of the running binary, computed in a thread because the binary has several megabytes.
 struct Binary {
-    thread: RefCell<Option<JoinHandle<Option<Digest>>>>,
+    thread: RefCell<Option<std::io::Result<JoinHandle<Option<Digest>>>>>,
     digest: OnceCell<Option<Digest>>,
 }
 
@@ -53,7 +53,8 @@ impl<'a> Context<'a> {
     /// `digest`: start to compute the digest of the binary.
     pub(super) fn new(global: &'a Global, words: &'a [OsString], digest: bool) -> Self {
         let digest = digest || global.output == Output::Json;
-        let thread = RefCell::new(digest.then(|| std::thread::spawn(config::binary_digest)));
+        let thread = digest.then(|| thread::Builder::new().spawn(config::binary_digest));
+        let thread = RefCell::new(thread);
         let colour = match global.color {
             Color::Always => Colour::Always,
             Color::Auto => Colour::Auto,
@@ -159,7 +160,10 @@ impl<'a> Context<'a> {
         *self
             .binary
             .digest
-            .get_or_init(|| self.binary.thread.take()?.join().ok()?)
+            .get_or_init(|| match self.binary.thread.take()? {
+                Ok(thread) => thread.join().ok()?,
+                Err(_) => config::binary_digest(),
+            })
     }
 
     /// Notes for the journal who signed the plan or backup.
@@ -241,6 +245,6 @@ pub(super) fn harden() {
     clippy::disallowed_methods,
     reason = "the only place that reads environment variables"
 )]
-fn environment(name: &str) -> Option<String> {
+pub(super) fn environment(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }

@@ -171,8 +171,9 @@ impl EndsProgram for StoreError {
                 "run rescue-kit as that user, or copy the node's files again, into a directory of root's"
             },
             Self::Others { .. } => "name a directory that only you or root can change",
+            // Not with that kubeconfig: kubectl may find a program to run in it that rescue-kit does not see.
             Self::Cluster { .. } => {
-                "check your rights: kubectl --kubeconfig FILE auth can-i update secrets -n NAMESPACE"
+                "let an administrator of the management cluster check the rights of its user: kubectl auth can-i update secrets -n NAMESPACE --as USER"
             },
             Self::FixedSecret { .. } | Self::NoSecret { .. } => SECRET,
             Self::BadPath { .. }

@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::path::Path;
 
-use rustix::fs::{FileType, Mode, OFlags};
+use rustix::fs::{Mode, OFlags};
 use zeroize::Zeroizing;
 
 use crate::cli::args::CopyArgs;
@@ -16,10 +16,9 @@ use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
 use crate::cli::patterns;
 use crate::cli::signals;
-use crate::cli::terminal::{prompt, stderr};
+use crate::cli::terminal::{is_changeable_by_others, is_on_foreign_disk, prompt, stderr};
 use crate::host::encryption::{self, EncryptionError, Keys, Readers};
 use crate::host::fs::is_descriptor;
-use crate::host::removable::Medium;
 use crate::ops::copies::Elsewhere;
 use crate::pki::name::printable;
 use crate::report::text::labelled;
@@ -114,14 +113,16 @@ fn is_inherited(path: &Path) -> bool {
 pub(super) fn own(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     refuse_key_as_path(path)?;
     let hint = "others may know this secret; keep a new one in your own directory, or carry it encrypted and name: <(age -d FILE)";
-    if is_open(path) && is_on_foreign_disk(path) {
-        let text = format!(
-            "{} is a file on a removable disk or a share",
-            path.display()
-        );
+    if is_open(path) {
+        let why = if holds_for(path, is_on_foreign_disk) {
+            "is a file on a removable disk or a share"
+        } else if holds_for(path, is_changeable_by_others) {
+            "is a file that another user can change"
+        } else {
+            return read(context, path);
+        };
+        let text = format!("{} {why}", path.display());
         return Err(Failure::new(Exit::Refused, text, hint));
-    } else if is_open(path) {
-        return read(context, path);
     }
     config::refuse_changeable(path)
         .map_err(|failure| Failure::new(failure.ending.exit, failure.text, hint))?;
@@ -130,18 +131,13 @@ pub(super) fn own(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, 
     Ok(known.entry(path.to_path_buf()).or_insert(bytes).clone())
 }
 
-/// Whether the shell opened a file on such a disk for this descriptor: `3</media/stick/passphrase`.
-fn is_on_foreign_disk(descriptor: &Path) -> bool {
-    let is_foreign = |file: BorrowedFd| {
-        let is_regular = rustix::fs::fstat(file)
-            .is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file());
-        is_regular && Medium::of(file).is_some()
-    };
+/// Tests what the shell opened for this descriptor: `3</media/stick/passphrase`.
+fn holds_for(descriptor: &Path, test: impl Fn(BorrowedFd) -> bool) -> bool {
     if is_stdin(descriptor) {
-        return is_foreign(io::stdin().as_fd());
+        return test(io::stdin().as_fd());
     }
     let opened = rustix::fs::open(descriptor, OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
-    opened.is_ok_and(|file| is_foreign(file.as_fd()))
+    opened.is_ok_and(|file| test(file.as_fd()))
 }
 
 fn is_stdin(path: &Path) -> bool {

@@ -348,9 +348,10 @@ fn token_keys(seen: &[(&str, &Seen)]) -> Vec<Found> {
         if pairs.iter().all(accepts_all) {
             return None;
         }
-        let keys = pairs
-            .iter()
-            .filter_map(|(host, pair)| Some((*pair.public.present()?, *host)));
+        let keys = pairs.iter().filter_map(|(host, pair)| {
+            let signs = pair.private.present().map(|key| key.public);
+            Some((pair.public.present().copied().or(signs)?, *host))
+        });
         Some((ConflictKind::TokenKey, groups(keys), id.to_owned()))
     };
     pairs.into_iter().filter_map(found).collect()

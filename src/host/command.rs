@@ -74,7 +74,14 @@ pub fn run(
         program: program.clone(),
         source,
     })?;
-    let events = watch(&mut child);
+    let events = match watch(&mut child) {
+        Ok(events) => events,
+        Err(source) => {
+            kill_group(&child);
+            let source = child.wait().err().unwrap_or(source);
+            return Err(CommandError::Start { program, source });
+        },
+    };
     let mut kept = Kept::default();
     let ended = kept.collect(&events, deadline, Until::Exit);
     if !ended {
@@ -174,32 +181,32 @@ fn start(
 /// Starts threads that read stdout and stderr and wait for the exit.
 ///
 /// `poll` on a pidfd would do without threads, but needs Linux 5.3.
-fn watch(child: &mut Child) -> Receiver<Event> {
+fn watch(child: &mut Child) -> io::Result<Receiver<Event>> {
     // Bounded, so that a child that writes without end blocks instead of filling the memory.
     let (events, receiver) = mpsc::sync_channel(16);
     let (pid, exits) = (pid(child), events.clone());
     if let Some(stdout) = child.stdout.take() {
-        read(stdout, events.clone(), Event::Stdout);
+        read(stdout, events.clone(), Event::Stdout)?;
     }
     if let Some(stderr) = child.stderr.take() {
-        read(stderr, events, Event::Stderr);
+        read(stderr, events, Event::Stderr)?;
     }
-    thread::spawn(move || {
+    thread::Builder::new().spawn(move || {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
         while let Err(rustix::io::Errno::INTR) = rustix::process::waitid(WaitId::Pid(pid), options)
         {
         }
         let _ = exits.send(Event::Exited);
-    });
-    receiver
+    })?;
+    Ok(receiver)
 }
 
 fn read(
     mut from: impl Read + Send + 'static,
     events: SyncSender<Event>,
     event: fn(Vec<u8>) -> Event,
-) {
-    thread::spawn(move || {
+) -> io::Result<()> {
+    thread::Builder::new().spawn(move || {
         let mut buffer = [0; 4096];
         let mut is_wanted = true;
         loop {
@@ -212,7 +219,8 @@ fn read(
             }
         }
         let _ = events.send(Event::Closed);
-    });
+    })?;
+    Ok(())
 }
 
 fn keep(kept: &mut Vec<u8>, bytes: &[u8]) {

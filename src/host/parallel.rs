@@ -1,5 +1,6 @@
 //! Does the same work for many items on all cores.
 
+use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
@@ -44,6 +45,12 @@ pub fn each<'a, T: Sync, R: Send, E: Send>(
     });
     done.sort_by_key(|(index, _)| *index);
     done.into_iter().map(|(_, result)| result).collect()
+}
+
+/// Calls `work` for all items at once, because each may wait for a timeout; fewer at once if threads cannot start.
+pub fn all<'a, T: Sync, R: Send>(items: &'a [T], work: impl Fn(&'a T) -> R + Sync) -> Vec<R> {
+    let Ok(done) = each(items, items.len(), |item| Ok::<_, Infallible>(work(item)));
+    done
 }
 
 /// Calls two functions at the same time; one after the other if no thread can start.

@@ -563,7 +563,7 @@ fn drive(
     let has_server = target.profile.with_role(Role::ApiServer).is_some();
     let is_metered = has_server && context.actor.is_some() && !run.plan.phases.converge.is_empty();
     let (driven, meter) = std::thread::scope(|scope| {
-        let meter = context.actor.filter(|_| is_metered).map(|actor| {
+        let meter = context.actor.filter(|_| is_metered).and_then(|actor| {
             let access = Access {
                 disk: &target.disk,
                 profile: &target.profile,

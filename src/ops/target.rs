@@ -323,7 +323,7 @@ fn in_cluster(
     if matches!(login.kubeconfig.bearer, Bearer::File(_)) {
         return Err(unusable(ClientError::TokenFile));
     }
-    // Hints name it for kubectl, which would run the program.
+    // The operator might try it with kubectl next, which would run the program.
     if login.kubeconfig.exec {
         return Err(unusable(ClientError::Exec));
     }

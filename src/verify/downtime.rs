@@ -26,14 +26,14 @@ pub struct Running<'scope> {
     thread: ScopedJoinHandle<'scope, Meter>,
 }
 
-/// Starts measuring. `watch` is the one of the run's journal, so that their times match.
+/// Starts measuring, if a thread can start. `watch` is the one of the run's journal, so that their times match.
 pub fn start<'scope>(
     scope: &'scope Scope<'scope, '_>,
     access: Access<'scope>,
     watch: Stopwatch,
-) -> Running<'scope> {
+) -> Option<Running<'scope>> {
     let (stop, stopped) = mpsc::channel::<()>();
-    let thread = scope.spawn(move || {
+    let thread = std::thread::Builder::new().spawn_scoped(scope, move || {
         let mut meter = Meter::default();
         loop {
             let asked = watch.millis();
@@ -52,7 +52,7 @@ pub fn start<'scope>(
             }
         }
     });
-    Running { stop, thread }
+    thread.ok().map(|thread| Running { stop, thread })
 }
 
 impl Running<'_> {

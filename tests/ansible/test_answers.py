@@ -56,6 +56,10 @@ class AnswersOfNodes(unittest.TestCase):
         self.assertEqual(rescue_kit.ended("verify", 0, {"stdout": said, "stderr": b""})["warnings"], ["still trusts a CA; drop it"])
         self.assertNotIn("warnings", rescue_kit.ended("run", 0, {"stdout": b'{"verdict": null}', "stderr": b""}))
 
+    def test_a_diff_reaches_no_other_line(self):
+        shown = rescue_kit.differences({"before": [], "after": [{"id": "a   b", "names": ["c   fatal: [cp1]"]}]})
+        self.assertEqual(shown[0]["after"], {"a b": {"id": "a b", "names": ["c fatal: [cp1]"]}})
+
     def test_links_are_left_out(self):
         self.assertEqual(rescue_kit.unpacked(answer("ln -s /etc/shadow stdout")), {})
 

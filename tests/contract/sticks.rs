@@ -322,6 +322,83 @@ fn a_new_key_does_not_go_to_who_exchanged_the_file_after_the_plan() {
 }
 
 #[test]
+fn a_user_whom_root_locks_out_after_the_plan_does_not_get_the_new_key() {
+    // User 1500 may read (`acl(5)`).
+    let script = r#"conf=$pki/../admin.conf acl=0200000001000600ffffffff02000400dc05000004000000ffffffff10000400ffffffff20000000ffffffff
+        renew() { after_plan "$1" run --all --only admin.conf; rm key*; }
+        chown 1500:1500 "$conf"; renew 'chown 0:0 "$conf"'; [ "$(stat -c %u:%g "$conf")" = 0:0 ]
+        chgrp 1500 "$conf"; chmod 640 "$conf"; renew 'chgrp 0 "$conf"'; [ "$(stat -c %u:%g "$conf")" = 0:0 ]
+        python3 -c "import os; os.setxattr('$conf', 'system.posix_acl_access', bytes.fromhex('$acl'))"
+        renew 'chmod go= "$conf"'; [ "$(stat -c %a "$conf")" = 600 ]
+        # Who still may read keeps that right.
+        chmod 644 "$conf"; renew 'chmod o= "$conf"'
+        python3 -c "import os; assert os.getxattr('$conf', 'system.posix_acl_access').hex() == '$acl'"
+        renew "python3 -c \"import os; os.removexattr('$conf', 'system.posix_acl_access')\""
+        python3 -c "import os; assert not os.listxattr('$conf')""#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_kubeconfig_is_printed_into_the_fifo_or_pipe_of_another_user() {
+    let script = r"mkfifo -m 600 his; chown 1500 his; exec 4<>his
+        status=0; rk kubeconfig user --client-name jane >his 2>said || status=$?; [ $status = 5 ]
+        # His own pipe, as with `sudo rescue-kit ... | cat`.
+        SUDO_UID=1500 rk kubeconfig user --client-name jane >his; timeout 10 grep -q client-key-data <&4";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn an_open_file_that_a_user_can_change_is_no_key_to_sign_with() {
+    let script = r"ssh-keygen -q -t ed25519 -N '' -f key; chown 1500 key
+        refused 'another user can change' run --all --yes --sign-key /dev/fd/3 3<key
+        (export SUDO_UID=1500; rk run --all --yes --sign-key - <key)
+        chown 0 key; chmod 622 key; refused 'another user can change' run --all --yes --sign-key /dev/fd/3 3<key
+        chmod 600 key; rk run --all --yes --sign-key /dev/fd/3 3<key";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_run_and_its_rollback_need_no_thread() {
+    let script = r#"cp "$pki/apiserver.crt" before
+        alone() { strace -f -o trace -e trace=clone,clone3 -e inject=clone,clone3:error=EAGAIN "$binary" "$@"; grep -q INJECTED trace; }
+        alone run --all --yes --output json >said; grep -q "$(sha256sum <"$binary" | cut -c -64)" said; cmp -s before "$pki/apiserver.crt" && exit 1
+        alone rollback --yes; cmp before "$pki/apiserver.crt""#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_device_in_the_state_of_a_copied_tree_is_opened() {
+    let script = r#"digests=root/var/lib/rescue-kit/digests; mkdir -p $digests/.newest-plan.new; mknod $digests/newest-plan c 1 5
+        strace -f -y -o trace -e trace=openat "$binary" plan --all --out plan.json >said || [ $? = 3 ]
+        grep -q '\.newest-plan\.new' trace; [ -z "$(grep 'O_RDWR.*/newest-plan' trace)" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_name_of_a_run_becomes_no_flag() {
+    let script = r#"rk run --all --yes; cd root/var/lib/rescue-kit/runs; mv ./* ./-yvvvvvvvv
+        rk runs list >~/said; [ -z "$(grep yvvv ~/said)" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn certificates_that_were_signed_before_a_write_failed_are_shown() {
+    let script = r#"rk csr generate --all --only apiserver,scheduler.conf --out requests; mkdir requests/.scheduler.conf.crt.new
+        status=0; rk csr sign requests --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" 2>said || status=$?
+        [ $status = 7 ]; [ -e requests/apiserver.crt ]; grep -q kubernetes.default.svc said"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn patterns_limit_the_users_of_a_control_plane_that_is_named() {
+    let script = r#"rk csr generate --all --only super-admin.conf --out requests
+        set -- csr sign requests --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" --node cp1 --allow-name 'cp*'
+        refused system:masters "$@"; rk "$@" --allow-name 'system:*' --allow-name 'kubernetes-*'
+        rm -r requests; rk csr generate --all --only kubelet-client --out requests; rk "$@""#;
+    with_stick("ext4", script);
+}
+
+#[test]
 fn refresh_copies_no_key_from_the_file_of_the_ca() {
     let script = r#"mkdir -p root/root/.kube; cp "$pki/../admin.conf" root/root/.kube/config; rk run --all --yes
         cat "$pki/ca.crt" "$pki/ca.key" >root/both; sed -i 's,authority-data.*,authority: /both,' "$pki/../admin.conf"

@@ -845,6 +845,61 @@ fn a_kubelet_gets_no_server_certificate_for_another_host() {
     );
 }
 
+/// With it, a control plane could stand in for a member of an external etcd.
+#[test]
+fn a_request_gets_no_usages_of_a_certificate_of_another_ca() {
+    let trip = Trip::generated("p256");
+    let id = "apiserver-etcd-client";
+    trip.forge(|manifest| {
+        let index = entry(manifest, id);
+        let entry = &mut manifest["requests"][index];
+        entry["serves"] = serde_json::json!([id, "apiserver"]);
+        entry["subject"] = "CN=etcd1".into();
+        entry["common_name"] = "etcd1".into();
+        entry["groups"] = serde_json::json!([]);
+        entry["key"] = "ed25519".into();
+        entry["key_usages"] = serde_json::json!(["digitalSignature"]);
+        entry["extended_usages"] = serde_json::json!(["serverAuth"]);
+        entry["extensions"] = serde_json::json!(["2.5.29.15", "2.5.29.37"]);
+    });
+    let usage = [
+        "keyUsage=critical,digitalSignature",
+        "extendedKeyUsage=serverAuth",
+    ];
+    plant(&trip, id, "/CN=etcd1", &usage);
+    trip.sign("etcd-ca", &[])
+        .exits(5)
+        .says("serverAuth")
+        .says("--allow-usage");
+    trip.sign("etcd-ca", &["--allow-usage", "server auth"])
+        .exits(0);
+}
+
+#[test]
+fn the_group_of_a_kubelet_is_no_name_of_its_host() {
+    let trip = Trip::generated("p256");
+    let id = "kubelet-client";
+    plant_kubelet(&trip, "system:node:cp1", "system:nodes");
+    trip.forge(|manifest| {
+        let index = entry(manifest, id);
+        let entry = &mut manifest["requests"][index];
+        entry["sans"] = serde_json::json!(["dns:system:nodes"]);
+        entry["extensions"] = serde_json::json!(["2.5.29.15", "2.5.29.37", "2.5.29.17"]);
+    });
+    let wishes = [
+        "keyUsage=critical,digitalSignature",
+        "extendedKeyUsage=clientAuth",
+        "subjectAltName=DNS:system:nodes",
+    ];
+    plant(&trip, id, "/O=system:nodes/CN=system:node:cp1", &wishes);
+    refused(
+        &trip,
+        &["--only", id, "--node", "cp1"],
+        &format!("{id}.csr requests names that are not allowed: system:nodes"),
+        "allow them if they are right: --allow-name PATTERN",
+    );
+}
+
 #[test]
 fn what_changed_after_the_question_is_not_signed() {
     let trip = Trip::generated("p256");

@@ -90,6 +90,26 @@ fn a_fleet_of_one_cluster_without_faults_is_well() {
 }
 
 #[test]
+fn a_host_that_signs_tokens_with_another_key_is_named_without_its_public_key() {
+    let mut other = other_node("p256-fresh");
+    let pair = &mut other["key_pairs"][0];
+    pair["public"] = "absent".into();
+    pair["private"]["present"]["public"] = "7".repeat(64).into();
+    let hosts = [
+        host("cp1", &result("p256-fresh")),
+        host("w1", &other.to_string()),
+    ];
+    let conflicts = Fleet::of(&hosts, now()).conflicts;
+    let conflict = conflicts
+        .iter()
+        .find(|one| one.kind == ConflictKind::TokenKey);
+    assert!(
+        format!("{:?}", conflict.unwrap()).contains("w1"),
+        "{conflict:?}"
+    );
+}
+
+#[test]
 fn a_ca_that_was_renewed_on_some_hosts_is_not_another_ca() {
     let ours = result("p256-fresh");
     let mut renewed = other_node("worker-fresh");

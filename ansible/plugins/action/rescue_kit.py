@@ -333,7 +333,16 @@ def differences(diff):
     if not diff or diff["before"] == diff["after"] or len(json.dumps(diff)) > MOST_DIFF:
         return []
     sides = {side: {cert["id"]: cert for cert in diff[side]} for side in ("before", "after")}
-    return [{**sides, "before_header": "certificates", "after_header": "certificates"}]
+    return [{**all_printable(sides), "before_header": "certificates", "after_header": "certificates"}]
+
+
+def all_printable(value):
+    """A value in which every text and key is printable."""
+    if isinstance(value, dict):
+        return {all_printable(key): all_printable(one) for key, one in value.items()}
+    if isinstance(value, list):
+        return [all_printable(one) for one in value]
+    return printable(value) if isinstance(value, str) else value
 
 
 def left_to_do(command, answer):

@@ -26,6 +26,7 @@ use crate::host::removable::Medium;
 use crate::node::inventory::Inventory;
 use crate::node::profile::Profile;
 use crate::observe::Depth;
+use crate::ops::csr::CsrError;
 use crate::ops::csr::files::Files;
 use crate::ops::csr::generate;
 use crate::ops::csr::generate::{Due, Generated};
@@ -343,22 +344,47 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
         // A stick may have been mounted there while the key was awaited.
         refuse_unproved(args)?;
     }
-    let seen = signing.sign(&args.folder)?;
+    let seen = signing.sign(&args.folder).inspect_err(|error| {
+        if matches!(error, CsrError::Half { .. }) && !signing.check {
+            show_unfinished(&signing, &args.folder);
+        }
+    })?;
     if !asks || seen.count(State::Acceptable) == 0 {
         return report(context, &authority, &seen, args);
     }
     // Without a terminal, the command itself is the consent: the CA's owner signs many folders by script.
-    let acceptable = |row: &&Row| row.state == State::Acceptable;
-    let rows = seen.requests.iter().filter(acceptable);
-    let shown = rows.map(line).collect::<String>();
     context
         .interview()
-        .show(&shown, 1)
+        .show(&acceptable(&seen), 1)
         .map_err(|_| declined())?;
     ask(context, "Sign these requests?")?;
     signing.check = false;
     signing.agreed = Some(&seen);
     report(context, &authority, &signing.sign(&args.folder)?, args)
+}
+
+/// The subjects, usages and names of the requests that would be signed.
+fn acceptable(seen: &Signed) -> String {
+    let rows = seen.requests.iter();
+    rows.filter(|row| row.state == State::Acceptable)
+        .map(line)
+        .collect()
+}
+
+/// Shows what may have been signed before a certificate could not be written: whoever made the folder can cause that.
+fn show_unfinished(signing: &Signing, folder: &Path) {
+    let look = Signing {
+        check: true,
+        again: true,
+        partial: true,
+        ..*signing
+    };
+    if let Ok(seen) = look.sign(folder) {
+        stderr(&format!(
+            "some of these may have been signed:\n{}",
+            acceptable(&seen)
+        ));
+    }
 }
 
 /// Refuses folders that anybody may have had, unless the operator has their digests: an added request looks like the node's own.

@@ -58,6 +58,14 @@ struct Last {
     at: Instant,
 }
 
+/// A run goes on without what only shows that it is alive, if a user has taken all processes.
+fn in_background(show: impl FnOnce() + Send + 'static) {
+    thread::Builder::new()
+        .spawn(show)
+        .map(drop)
+        .unwrap_or_default();
+}
+
 impl Reminder {
     fn start(begun: Instant) -> Self {
         let last = Arc::new(Mutex::new(Last {
@@ -66,7 +74,7 @@ impl Reminder {
         }));
         let (end, ended) = mpsc::channel();
         let shared = Arc::clone(&last);
-        thread::spawn(move || {
+        in_background(move || {
             while ended.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
                 let mut last = shared.lock().unwrap_or_else(PoisonError::into_inner);
                 if last.at.elapsed() >= QUIET && !last.action.is_empty() {
@@ -104,7 +112,19 @@ impl Progress {
         }
         if matches!(mode, Mode::Bar | Mode::Steps) {
             // Without this, the elapsed time stands still during a long step, and the program seems to hang.
-            bar.enable_steady_tick(Duration::from_millis(200));
+            // Not `enable_steady_tick`, which panics if no thread can start.
+            let shown = bar.downgrade();
+            in_background(move || {
+                let is_shown = |bar: &ProgressBar| !bar.is_finished();
+                while shown
+                    .upgrade()
+                    .filter(is_shown)
+                    .map(|bar| bar.tick())
+                    .is_some()
+                {
+                    thread::park_timeout(Duration::from_millis(200));
+                }
+            });
         }
         let begun = Instant::now();
         Self {

@@ -180,8 +180,21 @@ impl Interview {
 /// The number of terminal rows that these lines take, with long lines wrapped.
 fn height(lines: &[&str], columns: usize) -> usize {
     let rows = lines.iter().map(|line| {
-        let width = console::measure_text_width(line.trim_end_matches('\n'));
+        // Terminals differ in the width that they give to other characters, so take the most.
+        let line = console::strip_ansi_codes(line.trim_end_matches('\n'));
+        let width: usize = line.chars().map(|c| if c.is_ascii() { 1 } else { 2 }).sum();
         width.div_ceil(columns.max(1)).max(1)
     });
     rows.sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::height;
+
+    #[test]
+    fn letters_without_a_width_of_their_own_take_room() {
+        assert_eq!(height(&[&"x".repeat(80)], 80), 1);
+        assert!(height(&[&"\u{9be}".repeat(800)], 80) >= 10);
+    }
 }

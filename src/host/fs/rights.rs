@@ -59,14 +59,12 @@ impl Rights {
             set_dumpable_behavior(DumpableBehavior::NotDumpable)
         };
         thread::scope(|scope| {
-            let thread = scope.spawn(|| become_user().map(|()| act()));
+            let thread =
+                thread::Builder::new().spawn_scoped(scope, || become_user().map(|()| act()))?;
             let done = thread.join();
-            done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            Ok(done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)
         })
-        .map_err(|error| StoreError::Rights {
-            uid,
-            source: error.into(),
-        })
+        .map_err(|source| StoreError::Rights { uid, source })
     }
 
     fn refuse_others(self, path: &Path) -> Result<(), StoreError> {

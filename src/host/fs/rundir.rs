@@ -9,7 +9,6 @@ use std::fs::File;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
 
 use rustix::fs::{AtFlags, FileType, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
@@ -21,6 +20,7 @@ use super::descriptor::{
 };
 use super::lock::{self, Lock};
 use super::{StoreError, failed, is_plain, retry};
+use crate::host::parallel;
 use crate::host::removable::Medium;
 
 /// The largest file that is read from a run directory: 64 MiB.
@@ -29,8 +29,8 @@ pub const LIMIT: u64 = 64 << 20;
 /// Mode 0600.
 pub(super) const OWNER: Mode = Mode::RUSR.union(Mode::WUSR);
 
-/// How many files are synced at once.
-const SYNCERS: usize = 8;
+/// How many files are synced at once for each core.
+const SYNCERS: usize = 4;
 
 /// How deep [`RunDir::remove_tree`] goes. Run directories are two levels deep.
 const MAX_DEPTH: usize = 8;
@@ -102,22 +102,7 @@ impl RunDir {
         let mut pending = self.pending();
         let names: Vec<&String> = pending.iter().collect();
         // In parallel, because files that are synced together share one commit of the file system.
-        thread::scope(|scope| {
-            let sync_every = |first: usize| {
-                let mut mine = names.iter().skip(first).step_by(SYNCERS);
-                mine.try_for_each(|name| self.sync_file(name))
-            };
-            let others: Vec<_> = (1..SYNCERS.min(names.len()))
-                .map(|first| scope.spawn(move || sync_every(first)))
-                .collect();
-            let mut mine = sync_every(0);
-            for other in others {
-                // The release build aborts on a panic, so `join` never fails there.
-                let theirs = other.join().unwrap_or(Ok(()));
-                mine = mine.and(theirs);
-            }
-            mine
-        })?;
+        parallel::each(&names, SYNCERS, |name| self.sync_file(name))?;
         let directories: BTreeSet<&str> = pending
             .iter()
             .map(|name| name.rsplit_once('/').map_or("", |(directory, _)| directory))
@@ -427,6 +412,12 @@ impl RunDir {
 
     fn open_to_write(&self, name: &str, how: OFlags) -> Result<File, StoreError> {
         let entry = self.entry(name, Missing::Create)?;
+        // A copied tree can have a device here, and opening one can do something.
+        let stat = rustix::fs::statat(entry.directory(), entry.name, AtFlags::SYMLINK_NOFOLLOW);
+        let kind = stat.map(|stat| FileType::from_raw_mode(stat.st_mode));
+        if matches!(kind, Ok(FileType::BlockDevice | FileType::CharacterDevice)) {
+            return Err(failed!(Write, entry.path)(Errno::NXIO));
+        }
         let flags = how | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = retry(|| rustix::fs::openat(entry.directory(), entry.name, flags, OWNER))
             .map_err(failed!(Write, entry.path))?;

@@ -50,10 +50,14 @@ pub enum ManifestError {
         key: String,
         why: &'static str,
     },
+    #[error("has an anchor or a tag of YAML, which kubectl never writes and may read differently")]
+    Marks,
     #[error("has the name or label `{0}`, which Kubernetes does not allow")]
     Name(String),
     #[error("is not UTF-8 text")]
     NotUtf8,
+    #[error("has no line end after its last line, which kubectl may leave out")]
+    Unended,
     #[error(
         "means something else without its lines `resourceVersion`; an annotation may have such a line"
     )]
@@ -85,6 +89,16 @@ impl Manifest {
             root: yaml::parse(text)?,
             text: Zeroizing::new(text.to_owned()),
         };
+        // Other manifests may lie beside the export; no command names them.
+        if manifest.nodes().next().is_some() {
+            if manifest.root.has_marks() {
+                return Err(ManifestError::Marks);
+            }
+            // kubectl drops such a line of YAML if it fills its buffer exactly. Of JSON, the rest would be no document.
+            if !text.ends_with('\n') && !text.starts_with('{') {
+                return Err(ManifestError::Unended);
+            }
+        }
         if let Some(node) = manifest.nodes().find(|node| is_crowded(node)) {
             let name = metadata(node, "name").unwrap_or_default();
             return Err(ManifestError::Crowded(word(name)));
@@ -115,7 +129,13 @@ impl Manifest {
             let has = |key| node.entry(key).is_some();
             kind == (Some("v1"), Some("Secret")) && !has("items") && !has("stringData")
         };
-        let other = self.objects().iter().find(|node| !is_secret(node))?;
+        let is_list = |node: &&Node| {
+            node.entry("items").is_some()
+                && matches!(field(node, "kind"), Some("List" | "SecretList"))
+        };
+        let root = Some(&self.root).filter(|root| !is_list(root));
+        let mut all = root.into_iter().chain(self.objects());
+        let other = all.find(|node| !is_secret(node))?;
         let kind = field(other, "kind").unwrap_or("object");
         let name = metadata(other, "name").unwrap_or_default();
         Some(printable(&format!("{kind} {name}")))

@@ -62,8 +62,11 @@ pub enum Kind {
 /// differently: it follows YAML 1.1.
 pub fn parse(text: &str) -> Result<Node, YamlError> {
     // For kubectl these end a line, so what seems to be a comment could be a value. Control characters hide values on a terminal.
-    let hides = |c: char| c.is_control() && c != '\t' || matches!(c, '\u{2028}' | '\u{2029}');
-    if let Some(index) = text.lines().position(|line| line.contains(hides)) {
+    // A byte order mark at the start of a later line is a letter for kubectl, and nothing for this parser.
+    let hides =
+        |c: char| c.is_control() && c != '\t' || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}');
+    let mut lines = text.strip_prefix('\u{feff}').unwrap_or(text).lines();
+    if let Some(index) = lines.position(|line| line.contains(hides)) {
         return Err(YamlError::Syntax {
             line: 1 + index as u64,
             cause: "it has a control character or a line end that programs read differently"
@@ -223,6 +226,11 @@ impl Node {
             && self
                 .find(&|node| matches!(node.kind, Kind::Alias(used) if used == anchor))
                 .is_some()
+    }
+
+    /// Whether this node or one below it has an anchor or a tag.
+    pub fn has_marks(&self) -> bool {
+        self.find(&|node| node.anchor != 0 || node.tagged).is_some()
     }
 
     /// Whether both nodes have the same content and style, at any position. `skip` excludes entries of mappings.

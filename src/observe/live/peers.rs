@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crate::host::fs::Disk;
+use crate::host::parallel;
 use crate::host::tls;
 use crate::node::live_state::{Member, Outcome};
 use crate::node::profile::Role;
@@ -21,17 +22,17 @@ pub(crate) fn look(access: &Access, now: Utc) -> Vec<Member> {
     let mut members = members(access);
     members.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
     let anchors = &anchors(access);
-    std::thread::scope(|scope| {
-        for (member, peer) in members.iter_mut().filter(|(member, _)| !member.here) {
-            scope.spawn(move || {
-                member.state = match peer {
-                    Some(peer) => state(peer, anchors, now),
-                    None => Outcome::Unchecked("has no address that is known".to_owned()),
-                };
-            });
+    parallel::all(&members, |(member, peer)| {
+        let state = match peer {
+            _ if member.here => member.state.clone(),
+            Some(peer) => state(peer, anchors, now),
+            None => Outcome::Unchecked("has no address that is known".to_owned()),
+        };
+        Member {
+            state,
+            ..member.clone()
         }
-    });
-    members.into_iter().map(|(member, _)| member).collect()
+    })
 }
 
 /// Where a peer URL leads, and the name that etcd expects in the certificate there.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::host::fs::rights::FIRST_USER;
 use crate::host::listener;
+use crate::host::parallel;
 use crate::host::tls::{self, TlsError};
 use crate::node::inventory::Inventory;
 use crate::node::live_state::{Port, Served};
@@ -21,19 +22,18 @@ pub(super) const LOCAL: Duration = Duration::from_secs(3);
 pub(super) fn look(profile: &Profile, inventory: &Inventory, timeout: Duration) -> Vec<Port> {
     let consumers = profile.consumer.iter();
     let known = consumers.flat_map(|consumer| of(consumer, profile, inventory));
-    let mut ports: Vec<(Port, IpAddr)> = known.collect();
-    std::thread::scope(|scope| {
-        for (port, host) in &mut ports {
-            scope.spawn(|| {
-                port.served = served(port.at, port.name.as_deref(), timeout);
-                if port.served == Observed::Absent && is_held(*host, port.at.port()) {
-                    let why = "is held by a program that does not listen here";
-                    port.served = Observed::Unknown(why.to_owned());
-                }
-            });
+    let ports: Vec<(Port, IpAddr)> = known.collect();
+    parallel::all(&ports, |(port, host)| {
+        let mut served = served(port.at, port.name.as_deref(), timeout);
+        if served == Observed::Absent && is_held(*host, port.at.port()) {
+            let why = "is held by a program that does not listen here";
+            served = Observed::Unknown(why.to_owned());
         }
-    });
-    ports.into_iter().map(|(port, _)| port).collect()
+        Port {
+            served,
+            ..port.clone()
+        }
+    })
 }
 
 /// Whether a component that listens at this address would find its port taken. Go listens on `[::]` for `0.0.0.0`, too.

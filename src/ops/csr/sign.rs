@@ -306,11 +306,15 @@ impl Signing<'_> {
             Some(name) => Asker::Known(name),
             None => Asker::Claimed(folder.manifest.node.name.as_deref()),
         };
-        // The usages of a certificate that the operator left out do not count.
+        // The usages of a certificate that the operator left out do not count, nor of one that this CA would not sign.
         let mut wanted = entry.clone();
-        wanted
-            .serves
-            .retain(|id| self.only.is_empty() || self.only.contains(id));
+        wanted.serves.retain(|id| {
+            let alone = Entry {
+                id: id.clone(),
+                ..entry.clone()
+            };
+            (self.only.is_empty() || self.only.contains(id)) && !self.is_of_other_ca(&alone)
+        });
         let refusals = self.terms.refusals(&request, &wanted, self.profile, node);
         if !refusals.is_empty() {
             let why = refusals.iter();

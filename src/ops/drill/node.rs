@@ -1,13 +1,10 @@
 //! Builds the files of an undamaged control-plane node of kubeadm 1.34 in memory.
 
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 
+use crate::host::parallel;
 use crate::node::template::fill;
 use crate::ops::drill::layout::{
     ADDRESS, At, Authority, KUBECONFIG, KUBELET, LEAVES, Leaf, NODE, PKI, SERVER, TEXTS,
@@ -76,23 +73,9 @@ pub(super) fn authority(
 
 /// Generates keys on all cores, because RSA keys take long.
 fn keys(algorithm: &KeyAlgorithm, count: usize) -> Result<Vec<PrivateKey>, CryptoError> {
-    let next = AtomicUsize::new(0);
-    let made: Vec<OnceLock<_>> = (0..count).map(|_| OnceLock::new()).collect();
-    let work = || {
-        while let Some(slot) = made.get(next.fetch_add(1, Ordering::Relaxed)) {
-            // `next` gives each index to one thread only.
-            let _ = slot.set(crypto::generate(algorithm, KeyForm::Sec1));
-        }
-    };
-    thread::scope(|scope| {
-        for _ in 1..thread::available_parallelism().map_or(1, usize::from) {
-            scope.spawn(work);
-        }
-        work();
-    });
-    made.into_iter()
-        .map(|slot| slot.into_inner().unwrap_or(Err(CryptoError::Random)))
-        .collect()
+    parallel::each(&vec![(); count], 1, |()| {
+        crypto::generate(algorithm, KeyForm::Sec1)
+    })
 }
 
 fn issued(

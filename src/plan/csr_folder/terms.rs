@@ -187,7 +187,11 @@ impl Terms {
         node: Asker,
     ) -> Vec<String> {
         let create = credential(&entry.id, profile).ok().map(|rule| &rule.create);
-        let is_own = |name: &str| match node {
+        let is_kubelet = matches!(node, Asker::Known(_))
+            && create.is_some_and(|create| create.cn.starts_with(KUBELET));
+        // The patterns are how the operator limits a control plane, which may have any user of the layout.
+        let has_own_subject = self.names.is_empty() || is_limited(profile) || is_kubelet;
+        let is_own = |name: &str, is_in_subject: bool| match node {
             Asker::Claimed(_) => false,
             Asker::Known(_) if is_limited(profile) && is_of_api_server(name) => false,
             // A tenant can have the name of the store.
@@ -197,11 +201,10 @@ impl Terms {
             Asker::Known(node) => {
                 let of_subject =
                     |create| is_user(create, Asker::Known(node), name) || is_group(create, name);
-                name.eq_ignore_ascii_case(node) || create.is_some_and(of_subject)
+                name.eq_ignore_ascii_case(node)
+                    || is_in_subject && has_own_subject && create.is_some_and(of_subject)
             },
         };
-        let is_kubelet = matches!(node, Asker::Known(_))
-            && create.is_some_and(|create| create.cn.starts_with(KUBELET));
         if self.names.is_empty() && !is_limited(profile) && !is_kubelet {
             return Vec::new();
         }
@@ -210,12 +213,11 @@ impl Terms {
         // Some clients accept a common name where there is no alternative name.
         let subject = asks.common_name.iter().chain(groups);
         let subject = subject
-            .filter(|name| !self.subjects.contains(name))
+            .filter(|name| !self.subjects.contains(name) && !is_own(name, true))
             .cloned();
-        let names = subject.chain(asks.sans.iter().map(ToString::to_string));
-        names
-            .filter(|name| !is_own(name) && !matches(name))
-            .collect()
+        let sans = asks.sans.iter().map(ToString::to_string);
+        let names = subject.chain(sans.filter(|name| !is_own(name, false)));
+        names.filter(|name| !matches(name)).collect()
     }
 }
 

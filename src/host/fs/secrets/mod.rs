@@ -22,6 +22,7 @@ use crate::host::kube::KubeError;
 use crate::node::location::{Blob, FileTime, Kind, Meta, Observed, Place, Version};
 use crate::node::secret_manifest::{Manifest, Secret};
 use crate::pki::digest::Digest;
+use crate::pki::name::printable;
 
 pub use cluster::Cluster;
 
@@ -97,6 +98,12 @@ impl Disk {
             "has a name that programs read differently"
         } else if self.root().as_os_str().as_encoded_bytes().contains(&b',') {
             "is in a directory with a comma in its name, where kubectl splits it"
+        } else if self
+            .root()
+            .to_str()
+            .is_none_or(|root| printable(root) != root)
+        {
+            "is in a directory whose name cannot be printed as it is"
         } else if matches!(
             self.read_file(&Place::Entry(path.to_path_buf()), LIMIT)?,
             Observed::Present((_, Blob::Link(_)))

@@ -14,6 +14,7 @@ use crate::host::fs::rights::FIRST_USER;
 use crate::host::https;
 use crate::host::kube::{Kube, KubeError};
 use crate::host::listener;
+use crate::host::parallel;
 use crate::node::live_state::{
     self, Check, CheckKind, Live, Member, Obstacle, ObstacleKind, Outcome, Running,
 };
@@ -33,21 +34,21 @@ pub(super) fn look(access: &Access, depth: Depth, live: &mut Live) {
     let has = |role: Role| access.profile.with_role(role).is_some();
     let seen = &*live;
     let silent = silent_member(access, seen);
-    let asked = std::thread::scope(|scope| {
-        let own = has(Role::Etcd);
-        let own = own.then(|| scope.spawn(|| etcd(access, silent.as_deref(), depth)));
-        let is_asked = depth == Depth::Proof || silent.is_none();
-        let others = scope.spawn(move || members(access, seen, is_asked));
-        let is_asked = has(Role::ApiServer) && depth != Depth::Local;
-        let api = is_asked.then(|| scope.spawn(|| api(access, depth)));
-        let is_alone = !has(Role::ApiServer) && access.profile.kubelet_reports();
-        let worker = || (worker::look(access, depth, TIMEOUT), Vec::new());
-        let kubelet = is_alone.then(|| scope.spawn(worker));
-        let all = [own, Some(others), api, kubelet];
-        // `join` cannot fail: a panic aborts the process.
-        let all = all.into_iter().flatten().filter_map(|one| one.join().ok());
-        all.collect::<Vec<_>>()
-    });
+    let questions: [(bool, &(dyn Fn() -> _ + Sync)); 4] = [
+        (has(Role::Etcd), &|| etcd(access, silent.as_deref(), depth)),
+        (true, &|| {
+            members(access, seen, depth == Depth::Proof || silent.is_none())
+        }),
+        (has(Role::ApiServer) && depth != Depth::Local, &|| {
+            api(access, depth)
+        }),
+        (
+            !has(Role::ApiServer) && access.profile.kubelet_reports(),
+            &|| (worker::look(access, depth, TIMEOUT), Vec::new()),
+        ),
+    ];
+    let questions: Vec<_> = questions.iter().filter(|(is_asked, _)| *is_asked).collect();
+    let asked = parallel::all(&questions, |(_, ask)| ask());
     for (health, obstacles) in asked {
         live.health.extend(health);
         live.obstacles.extend(obstacles);
