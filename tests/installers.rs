@@ -157,6 +157,34 @@ fn an_api_server_gets_its_client_certificate_for_etcd_by_request() {
 }
 
 #[test]
+fn the_directory_of_k3s_adds_no_line_to_the_instructions() {
+    let node = made("k3s");
+    let odd = "/var/lib/rancher/x\n        sh check";
+    fs::create_dir_all(node.path(odd)).unwrap();
+    let (from, to) = (
+        text(&node.path("/var/lib/rancher/k3s/server")),
+        text(&node.path(odd)),
+    );
+    other("cp", &["-a", &from, &to], Path::new("/")).exits(0);
+    fs::create_dir_all(node.path("/etc/rancher/k3s")).unwrap();
+    fs::write(
+        node.path("/etc/rancher/k3s/config.yaml"),
+        format!("data-dir: {odd:?}\n"),
+    )
+    .unwrap();
+    let out = text(&node.root.with_file_name("new"));
+    let said = node
+        .run(&["ca", "stage", "--out", &out])
+        .exits(0)
+        .prints("sh check")
+        .stdout;
+    assert!(
+        !said.lines().any(|line| line.trim().starts_with("sh check")),
+        "{said}"
+    );
+}
+
+#[test]
 fn k3s_renews_its_certificates_itself_and_takes_cas_from_a_directory() {
     let node = made("k3s");
     let said = node.json(&["inspect"]);

@@ -56,7 +56,7 @@ fn show(context: &Context, name: Option<&str>) -> Result<Exit, Failure> {
         ));
     }
     let tarball = run.dir.path().join(AUDIT);
-    stdout(&format!("audit  {}\n", tarball.display()));
+    stdout(&format!("audit  {}\n", printable_path(&tarball)));
     Ok(Exit::Done)
 }
 
@@ -238,6 +238,7 @@ fn pack(context: &Context, name: Option<&str>, sign_key: Option<&Path>) -> Resul
     let target = context.target()?;
     target.disk.refuse_root_of_user()?;
     let run = open(&target, name)?;
+    execution::refuse_signing_for_copy(&target, sign_key)?;
     let key = execution::audit_key(context, sign_key)?;
     let written = audit::write(&run, &target.profile, key.as_ref())?;
     let path = run.dir.path().join(AUDIT);
@@ -249,7 +250,7 @@ fn pack(context: &Context, name: Option<&str>, sign_key: Option<&Path>) -> Resul
         stdout(&format!(
             "{}  {}\nsigner  {}\n",
             written.sha256,
-            path.display(),
+            printable_path(&path),
             written.fingerprint
         ));
     }

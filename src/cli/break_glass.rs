@@ -9,7 +9,7 @@ use crate::cli::args::{BreakGlassArgs, Calendar};
 use crate::cli::config;
 use crate::cli::context::Context;
 use crate::cli::error::Failure;
-use crate::cli::execution::{ask, audit_key};
+use crate::cli::execution::{ask, audit_key, refuse_signing_for_copy};
 use crate::cli::exit::Exit;
 use crate::cli::granted::{absolute, new_kubeconfig, refuse_taken, with_options, write_calendar};
 use crate::cli::terminal::{document, stderr, stdout};
@@ -319,6 +319,7 @@ fn revoke(context: &Context, args: &BreakGlassArgs, run: Option<&str>) -> Result
         }
         return Ok(Exit::Done);
     }
+    refuse_signing_for_copy(&target, args.sign_key.as_deref())?;
     ask(
         context,
         &format!("Revoke {} temporary access(es)?", chosen.len()),

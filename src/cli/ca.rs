@@ -23,7 +23,7 @@ use crate::ops::stage_ca;
 use crate::ops::target::Target;
 use crate::pki::cert_template::Template;
 use crate::pki::digest::Digest;
-use crate::pki::name::{printable, printable_path};
+use crate::pki::name::{printable, printable_path, visible};
 use crate::plan::rotation::{NewPair, Phase, Rotation, Successor};
 use crate::plan::{Policy, Renewal};
 use crate::report::rotation as text;
@@ -77,8 +77,8 @@ fn stage(context: &Context, out: &Path) -> Result<Exit, Failure> {
         return Ok(Exit::Done);
     }
     let exit = report(context, &staged.files);
-    let [take, restart] = &staged.next;
-    let token = staged.token.display();
+    let [take, restart] = staged.next.each_ref().map(|line| visible(line));
+    let token = printable_path(&staged.token);
     stdout(&format!(
         "next    on this server: {take}\n        then on every server, and last on the agents: {restart}\n        \
          A node whose token begins with K10 first needs the new one: {token}\n"

@@ -361,6 +361,10 @@ impl EndsProgram for RescueError {
                 kind.command(),
                 quoted(path)
             )),
+            Self::PlanOfCopy { path } => Ending::refused(format!(
+                "type the digest that was printed when it was made: rescue-kit apply {} --sha256 DIGEST",
+                quoted(path)
+            )),
             Self::Unsigned { kind, .. } => Ending::refused(format!(
                 "whoever approves it compares the digest of his own copy with the one that the node printed, then: ssh-keygen -Y sign -n {} -f KEY COPY",
                 kind.namespace(),

@@ -246,6 +246,19 @@ pub(super) fn with_options(
     Ok(done)
 }
 
+/// Refuses to sign an earlier run of a copied tree with the operator's key: its records may be a forged audit of another node.
+pub(super) fn refuse_signing_for_copy(target: &Target, key: Option<&Path>) -> Result<(), Failure> {
+    if key.is_none() || !target.has_copied_state() {
+        return Ok(());
+    }
+    let text = format!(
+        "your key would sign what the copied files in {} say about an earlier run",
+        target.state.root().display()
+    );
+    let hint = "repeat the command without --sign-key; next time, keep the runs outside of the copy with an absolute --state-dir";
+    Err(Failure::new(Exit::Refused, text, hint))
+}
+
 pub(super) fn audit_key(
     context: &Context,
     path: Option<&Path>,
@@ -324,7 +337,7 @@ fn summary(context: &Context, done: &Done) -> String {
     out.push_str(&format!("run     {}\n", done.run));
     out.push_str(&format!(
         "audit   {}\n",
-        done.path.join(run_dir::AUDIT).display()
+        printable_path(&done.path.join(run_dir::AUDIT))
     ));
     out.push_str(&format!("sha256  {}\n", done.audit.sha256));
     out.push_str(&format!("signer  {}\n", done.audit.fingerprint));

@@ -8,7 +8,8 @@ use crate::cli::config;
 use crate::cli::context::Context;
 use crate::cli::error::Failure;
 use crate::cli::execution::{
-    ask, carry_out, chosen, consent, done_elsewhere, execute, finish, nothing, with_options,
+    ask, carry_out, chosen, consent, done_elsewhere, execute, finish, nothing,
+    refuse_signing_for_copy, with_options,
 };
 use crate::cli::exit::Exit;
 use crate::cli::terminal::stderr;
@@ -182,6 +183,11 @@ pub(super) fn apply(
     let origin = origin::accept((Kind::Plan, file), &bytes, &approval, is_own)?;
     origin::refuse_earlier_plan(&target, file, &bytes, approval.typed)?;
     let plan = plan::parse(file, &bytes)?;
+    let is_unproved = origin == Origin::Node && approval.typed.is_none();
+    if is_unproved && target.has_copied_state() && plan.chooses_contents(target.look.now) {
+        let path = file.display().to_string();
+        return Err(RescueError::PlanOfCopy { path }.into());
+    }
     if runs::is_applied(&target, &plan)? {
         if !context.global.quiet {
             stderr(&format!(
@@ -273,6 +279,7 @@ fn end(
     (way, overwrite): (Direction, bool),
     keeping: &Keeping,
 ) -> Result<Exit, Failure> {
+    refuse_signing_for_copy(target, keeping.sign_key.as_deref())?;
     if context.global.check {
         return preview::resume_or_roll_back(context, target, name, way, overwrite);
     }

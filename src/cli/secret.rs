@@ -11,12 +11,13 @@ use zeroize::Zeroizing;
 
 use crate::cli::args::CopyArgs;
 use crate::cli::config;
+use crate::cli::config::descriptor::{is_changeable_by_others, is_on_foreign_disk, is_public};
 use crate::cli::context::Context;
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
 use crate::cli::patterns;
 use crate::cli::signals;
-use crate::cli::terminal::{is_changeable_by_others, is_on_foreign_disk, prompt, stderr};
+use crate::cli::terminal::{prompt, stderr};
 use crate::host::encryption::{self, EncryptionError, Keys, Readers};
 use crate::host::fs::is_descriptor;
 use crate::ops::copies::Elsewhere;
@@ -118,6 +119,8 @@ pub(super) fn own(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, 
             "is a file on a removable disk or a share"
         } else if holds_for(path, is_changeable_by_others) {
             "is a file that another user can change"
+        } else if holds_for(path, is_public) {
+            "is a file that every user can read"
         } else {
             return read(context, path);
         };
@@ -140,7 +143,7 @@ fn holds_for(descriptor: &Path, test: impl Fn(BorrowedFd) -> bool) -> bool {
     opened.is_ok_and(|file| test(file.as_fd()))
 }
 
-fn is_stdin(path: &Path) -> bool {
+pub(super) fn is_stdin(path: &Path) -> bool {
     ["-", "/dev/stdin"].map(Path::new).contains(&path)
 }
 

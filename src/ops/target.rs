@@ -174,6 +174,11 @@ impl Target {
         })
     }
 
+    /// Whether the records of runs, plans and backups are among the copied files. Whoever had those may have written them.
+    pub fn has_copied_state(&self) -> bool {
+        !self.state.is_live() && !self.disk.is_in_cluster()
+    }
+
     /// Locks the node against other operators until the value is dropped.
     pub fn lock(&self) -> Result<Lock, StoreError> {
         // The Secrets of a management cluster are not on this machine. Each control plane has a directory for its runs.

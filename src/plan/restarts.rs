@@ -56,9 +56,23 @@ impl Restarts {
             (false, false) => 0,
         }
     }
-}
 
-impl Restarts {
+    /// No restarts, because of what a component `fails` to do without a broken credential.
+    fn without(broken: &str, consumer: &Consumer, fails: &str) -> Self {
+        let waits = Remaining {
+            consumer: consumer.id.clone(),
+            command: Some("rescue-kit run".to_owned()),
+            why: format!(
+                "{fails} while {broken} is left out, so this run restarts nothing; renew that or install its answer, then"
+            ),
+        };
+        Self {
+            waits: Some(waits),
+            left_out: Some(broken.to_owned()),
+            ..Self::default()
+        }
+    }
+
     /// Whether the plan starts this component.
     pub(super) fn starts(&self, id: &str) -> bool {
         let mut steps = self.converge.iter();
@@ -302,18 +316,7 @@ fn blocked_proof(
     let of_admin = of_admin.filter(|_| !profile.admin.iter().any(logs_in));
     let needed = needed.find(is_broken).map(|id| (id, "work"));
     let (broken, verb) = needed.or_else(|| Some((of_admin?, "be checked")))?;
-    let waits = Remaining {
-        consumer: server.id.clone(),
-        command: Some("rescue-kit run".to_owned()),
-        why: format!(
-            "cannot {verb} while {broken} is left out, so this run restarts nothing; renew that or install its answer, then"
-        ),
-    };
-    Some(Restarts {
-        waits: Some(waits),
-        left_out: Some(broken.clone()),
-        ..Restarts::default()
-    })
+    Some(Restarts::without(broken, server, &format!("cannot {verb}")))
 }
 
 /// No restarts, if the kubelet could not start: it would start none of the stopped pods.
@@ -337,18 +340,8 @@ fn blocked_kubelet(
                 Status::Expired | Status::Missing | Status::Unreadable
             )
     })?;
-    let waits = Remaining {
-        consumer: kubelet.id.clone(),
-        command: Some("rescue-kit run".to_owned()),
-        why: format!(
-            "could not start again while {broken} is left out, so this run restarts nothing; renew that or install its answer, then"
-        ),
-    };
-    Some(Restarts {
-        waits: Some(waits),
-        left_out: Some(broken.to_owned()),
-        ..Restarts::default()
-    })
+    // With a valid bootstrap kubeconfig it would start.
+    Some(Restarts::without(broken, kubelet, "might not start again"))
 }
 
 /// A broken credential that this plan does not renew, and without which a component exits at its start.

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::apply::journal::{self, Body, Direction, Record};
+use crate::apply::journal::{self, Body, Direction, Issued, Record};
 use crate::node::temporary_access::{Grant, Kind};
 use crate::pki::name::printable;
 use crate::pki::utc::Utc;
@@ -83,6 +83,17 @@ pub fn entries(plan: &Plan, log: &[Record]) -> Vec<Entry> {
             let name = format!("copy:{}", path.display());
             entries.push(entry(Action::Update, name, *not_after, serial));
         }
+        if let Some(credential) = not_installed(plan, record, log)
+            && let Some(issued) = last_issued(log, credential)
+        {
+            let name = format!("not-installed:{credential}");
+            entries.push(entry(
+                Action::Create,
+                name,
+                issued.not_after,
+                &issued.serial,
+            ));
+        }
         let Body::Outcome {
             step,
             way,
@@ -91,14 +102,10 @@ pub fn entries(plan: &Plan, log: &[Record]) -> Vec<Entry> {
         else {
             continue;
         };
-        // An interrupted run may have issued a certificate twice; the last one was installed.
         let Some(credential) = last_of_credential(plan, *step, *way) else {
             continue;
         };
-        let Some(issued) = journal::issued(log)
-            .filter(|i| i.credential == credential)
-            .last()
-        else {
+        let Some(issued) = last_issued(log, credential) else {
             continue;
         };
         let action = match (way, issued.replaces) {
@@ -112,6 +119,36 @@ pub fn entries(plan: &Plan, log: &[Record]) -> Vec<Entry> {
         entries.push(entry(action, name, issued.not_after, &issued.serial));
     }
     entries
+}
+
+/// An interrupted run may have issued a certificate twice; it installs the last one.
+fn last_issued<'a>(log: &'a [Record], credential: &str) -> Option<&'a Issued> {
+    let all = journal::issued(log);
+    all.filter(|one| one.credential == credential).last()
+}
+
+/// Returns the credential if this record is the last attempt to complete its replacement, and none succeeded. Whoever may read its
+/// files can have kept the new ones from under their temporary names.
+fn not_installed<'a>(plan: &'a Plan, record: &Record, log: &[Record]) -> Option<&'a str> {
+    let Body::Intent {
+        step: tried,
+        way: Direction::Forward,
+        ..
+    } = record.body
+    else {
+        return None;
+    };
+    let last = log.iter().rfind(|other| match &other.body {
+        Body::Intent { step, way, .. }
+        | Body::Outcome {
+            step,
+            way,
+            result: Ok(_),
+        } => (*step, *way) == (tried, Direction::Forward),
+        _ => false,
+    });
+    last.filter(|last| std::ptr::eq(*last, record))?;
+    last_of_credential(plan, tried, Direction::Forward)
 }
 
 /// Returns action, grant and serial number for a record that gives or revokes access. A credential that cannot be revoked has an entry

@@ -131,6 +131,44 @@ fn an_edited_plan_is_applied_only_with_its_digest() {
         .exits(5);
 }
 
+/// The tree can record any digest, and the operator may bring the key of a CA.
+#[test]
+fn a_copied_tree_does_not_vouch_for_a_plan_that_chooses_what_is_signed() {
+    let node = Node::real("p256", "expired");
+    let [plan, state] = ["plan.json", "state"].map(|name| node.root.with_file_name(name));
+    let (path, state) = (plan.to_str().unwrap(), state.to_str().unwrap());
+    let apply = ["apply", path, "--yes"];
+    let tomorrow = other("date", &["-ud", "+1 day", "+%FT%TZ"], Path::new("/")).stdout;
+    for choice in [
+        ["--now", tomorrow.trim()],
+        ["--validity", "700d"],
+        ["--san", "api.example.org"],
+    ] {
+        node.run(&[&["plan", "--out", path], &choice[..]].concat())
+            .exits(3);
+        let before = node.snapshot();
+        node.run(&apply)
+            .exits(5)
+            .says("only the copied files say that it is their plan")
+            .says(&format!("rescue-kit apply {path} --sha256 DIGEST"));
+        assert_same(&before, &node.snapshot());
+    }
+    node.run(&[&apply[..], &["--check", "--sha256", &sum(&plan)]].concat())
+        .exits(0);
+    node.run(&[
+        "--state-dir",
+        state,
+        "plan",
+        "--out",
+        path,
+        "--validity",
+        "700d",
+    ])
+    .exits(3);
+    node.run(&[&apply[..], &["--state-dir", state]].concat())
+        .exits(0);
+}
+
 #[test]
 fn who_signs_a_plan_sees_its_groups_and_cas() {
     let (node, plan) = planned();

@@ -390,6 +390,39 @@ fn certificates_that_were_signed_before_a_write_failed_are_shown() {
 }
 
 #[test]
+fn no_folder_hides_what_was_signed_in_the_others_or_keeps_it_from_being_signed() {
+    let script = r#"mkdir all; rk csr generate --all --only apiserver --out all/z
+        for name in a b c d e f; do cp -r all/z all/$name; mkdir all/$name/.apiserver.crt.new; done
+        set -- csr sign all --many --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+        status=0; rk "$@" 2>said || status=$?
+        [ $status = 7 ]; [ -e all/z/apiserver.crt ]; grep -q '^z/apiserver  *signed' said; grep -q '^a/apiserver  *signed' said
+        rmdir all/*/.apiserver.crt.new; rm all/b/apiserver.csr
+        refused 'a/apiserver signed until .* kubernetes.default.svc' "$@" --output json"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_operators_key_signs_no_earlier_run_of_a_copied_tree() {
+    let script = r"ssh-keygen -q -t ed25519 -N '' -f key; rk run --all --yes --sign-key key
+        for command in 'audit pack' 'rollback --yes'; do refused 'would sign what the copied files' $command --sign-key key; done
+        rk rollback --yes; RESCUE_KIT_FAIL=act:c03:forward=abort rk run --all --yes || true
+        refused 'would sign what the copied files' resume --yes --sign-key key; rk resume --yes
+        export RESCUE_KIT_STATE_DIR=$PWD/state; rk run --all --yes; rk audit pack --sign-key key; rk rollback --yes --sign-key key";
+    with_stick("ext4", script);
+}
+
+/// The shell follows the link of a user to any file of root's whose content he knows.
+#[test]
+fn an_open_file_that_all_can_read_is_no_secret_and_names_no_reader() {
+    let script = r"ssh-keygen -q -t ed25519 -N '' -f key; chmod 644 key key.pub
+        refused 'every user can read' run --all --yes --sign-key /dev/fd/3 3<key
+        refused 'every user can read' backup create --to stick --encrypt-to passphrase --passphrase-file - <key
+        refused 'name the file itself' backup create --to stick --encrypt-to /dev/fd/3 3<key.pub
+        rk backup create --to stick --encrypt-to key.pub";
+    with_stick("ext4", script);
+}
+
+#[test]
 fn patterns_limit_the_users_of_a_control_plane_that_is_named() {
     let script = r#"rk csr generate --all --only super-admin.conf --out requests
         set -- csr sign requests --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" --node cp1 --allow-name 'cp*'
@@ -1356,7 +1389,7 @@ fn a_stick_in_the_place_of_the_backups_gets_no_plain_one() {
 
 #[test]
 fn no_secret_is_taken_from_a_stick_by_a_descriptor() {
-    let script = r"echo known to the stick >stick/phrase; cp stick/phrase own; ssh-keygen -q -t ed25519 -N '' -f stick/key
+    let script = r"echo known to the stick >stick/phrase; install -m 600 stick/phrase own; ssh-keygen -q -t ed25519 -N '' -f stick/key
         refused 'on a removable disk' backup create --to stick --encrypt-to passphrase --passphrase-file /dev/fd/3 3<stick/phrase
         refused 'on a removable disk' run --all --yes --sign-key - <stick/key
         rk backup create --to stick --encrypt-to passphrase --passphrase-file /dev/fd/3 3<own";

@@ -129,13 +129,18 @@ fn a_deep_or_large_text_keeps_no_other_node_from_its_certificate() {
     let (_, text) = dead();
     let (deep, large) = ("[".repeat(200) + &"]".repeat(200), "0,".repeat(1 << 20));
     let nested = format!(r#"{{"files": {{}}, "manifest": {}}}"#, &deep[100..300]);
-    let input = format!(r#"{{"w2": {deep}, "w3": [{large}0], "w4": {nested}, "cp1": {text}}}"#);
+    let mut crowded = text.clone();
+    crowded["manifest"]["requests"][0]["serves"] = json!(vec!["a"; 1000]);
+    let input = format!(
+        r#"{{"w2": {deep}, "w3": [{large}0], "w4": {nested}, "w5": {crowded}, "cp1": {text}}}"#
+    );
     sign(&input, &[&WORKER[..], &["--many"]].concat())
         .exits(5)
         .says("1 request(s) were signed")
         .says("w2 is no output of")
         .says("its manifest is nested too deeply")
-        .says("w3 is larger than 1 MiB");
+        .says("w3 is larger than 1 MiB")
+        .says("names more than 100 credentials");
 }
 
 #[test]

@@ -963,6 +963,23 @@ fn subject_usages_and_names_are_shown_before_the_question() {
 }
 
 #[test]
+fn the_operator_is_asked_although_the_key_comes_through_a_pipe() {
+    for (answer, exit, signed) in [("n", 4, 0), ("y", 0, 1)] {
+        let trip = Trip::generated("p256");
+        let script = format!(
+            "cd {} && cat ca.key | {BINARY} csr sign stick --only apiserver --profile kubeadm --ca-cert ca.crt --ca-key -",
+            trip.desk.path().display()
+        );
+        let mut terminal = Terminal::start(CONSOLE, &["sh", "-c", &script], &[]);
+        terminal.wait_for("Sign these requests?");
+        assert!(terminal.everything().contains("kubernetes.default.svc"));
+        terminal.type_text(answer);
+        assert_eq!(terminal.exit(), exit, "{}", terminal.everything());
+        assert_eq!(answers(&trip).len(), signed);
+    }
+}
+
+#[test]
 fn what_the_operator_says_about_one_node_does_not_count_for_another() {
     let trip = Trip::of("p256");
     let made = trip.generate(&["--output", "json"]).json();

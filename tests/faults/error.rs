@@ -46,6 +46,28 @@ fn a_failure_at_any_step_is_rolled_back_exactly() {
     }
 }
 
+/// Whoever may read the file can open the new one under its temporary name, and then make the replacement fail.
+#[test]
+fn a_certificate_whose_replacement_failed_is_in_the_ledger() {
+    let words = ["run", "--yes", "--only", "scheduler.conf"];
+    let rows = |node: &Node| {
+        let csv = node
+            .run(&["audit", "export", "--format", "csv"])
+            .exits(0)
+            .stdout;
+        let name = |row: &str| row.split(',').take(2).collect::<Vec<_>>().join(" ");
+        csv.lines().skip(1).map(name).collect::<Vec<_>>()
+    };
+    let node = node();
+    faulty(&node, &words, "intent:c01:forward=error").exits(6);
+    let kept = "not-installed:scheduler.conf CREATE";
+    assert_eq!(rows(&node), [kept]);
+    faulty(&node, &words, "intent:c01:forward=abort");
+    assert_eq!(rows(&node), [kept, kept]);
+    node.run(&["resume", "--yes"]).exits(0);
+    assert_eq!(rows(&node), [kept, "scheduler.conf UPDATE"]);
+}
+
 #[test]
 fn after_a_failure_the_next_run_succeeds() {
     let first = node();

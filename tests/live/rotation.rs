@@ -393,7 +393,7 @@ fn no_run_stops_a_kubelet_that_could_not_start_again() {
     begin(&lab, &["ca"]);
     lab.lab("expire", &["--", "-only", "kubelet-client"]);
     let before = lab.kubelet("cp1");
-    turn(&lab, "cp1", "trust").says("could not start again while kubelet-client is left out");
+    turn(&lab, "cp1", "trust").says("might not start again while kubelet-client is left out");
     assert_eq!(lab.kubelet("cp1"), before);
     assert!(lab.listens("cp1", "6443"));
     lab.kit("cp1", &["run", "--yes"]).ok();

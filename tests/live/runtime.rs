@@ -103,7 +103,7 @@ fn no_pod_is_stopped_that_no_kubelet_would_start() {
     lab.shell("cp1", "systemctl stop kubelet");
     lab.lab("expire", &["--", "-only", "scheduler.conf,kubelet-client"]);
     lab.kit("cp1", &["run", "--yes", "--skip", "kubelet-client"])
-        .says("could not start again while kubelet-client is left out");
+        .says("might not start again while kubelet-client is left out");
     assert!(lab.listens("cp1", "10259"));
     lab.rescue("cp1");
     lab.assert_recovered("cp1");

@@ -1,5 +1,6 @@
 //! Converts flags, which may come from the environment or an answers file, into typed and checked values.
 
+pub mod descriptor;
 pub mod rotation;
 
 use std::collections::BTreeMap;
@@ -13,7 +14,9 @@ use crate::cli::exit::Exit;
 use crate::cli::patterns;
 use crate::diagnose::defect::RenewBefore;
 use crate::host::clock;
-use crate::host::fs::{Disk, StoreError, absolute, medium, open_confined, rights, too_large};
+use crate::host::fs::{
+    Disk, StoreError, absolute, is_descriptor, medium, open_confined, rights, too_large,
+};
 use crate::host::removable::Medium;
 use crate::node::profile::{Profile, duration};
 use crate::ops::origin::{Approval, Signed};
@@ -478,6 +481,13 @@ fn unusable(path: &Path, why: &str) -> Failure {
 /// Refuses a file, or a directory with files, that says what to do or whom to trust if others can change it. A layout, for
 /// example, names commands that root runs.
 pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
+    if is_descriptor(path) {
+        let text = format!(
+            "{} does not show whose links the shell has followed",
+            path.display()
+        );
+        return Err(Failure::new(Exit::Refused, text, "name the file itself"));
+    }
     let at = std::path::absolute(path).map_err(|error| Failure::unreadable(path, &error))?;
     if at.exists() && !at.is_dir() && !at.is_file() {
         return Err(unusable(path, NOT_REGULAR));

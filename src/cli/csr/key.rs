@@ -7,7 +7,7 @@ use crate::cli::config;
 use crate::cli::context::Context;
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
-use crate::cli::secret;
+use crate::cli::{secret, terminal};
 use crate::pki::cert::Cert;
 use crate::pki::crypto;
 use crate::pki::issue::Authority;
@@ -43,6 +43,14 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
         ));
     }
     let key = key(context, args)?;
+    let mut secrets = args.passphrase_file.iter().chain([&args.ca_key]);
+    if secrets.any(|path| secret::is_stdin(path)) {
+        // Else nobody would be asked before the requests are signed.
+        terminal::reopen_stdin().map_err(|error| {
+            let text = format!("cannot read from /dev/tty: {error}");
+            Failure::new(Exit::Refused, text, "repeat the command")
+        })?;
+    }
     // Without its causes: a changed encrypted key can put parts of itself into the name of its algorithm.
     Authority::among(&certs, &key).map_err(|error| {
         Failure::new(

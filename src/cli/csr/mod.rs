@@ -164,7 +164,7 @@ fn show_made(
     }
     let count = manifest.requests.len();
     stdout(&format!("{count} request(s) in {}\n", printable_path(out)));
-    stdout(&format!("keys    {}\n", made.keys.display()));
+    stdout(&format!("keys    {}\n", printable_path(&made.keys)));
     stdout(&format!("sha256  {}\n", made.sha256));
     // `csr sign` takes no bare name in a working directory on a stick.
     let here = Path::new(".");
@@ -297,7 +297,6 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
     config::check_authority_ids(&args.ca_id, &profile)?;
     let max_validity = config::validity(&args.max_validity)?;
     let is_text = pipe::is_stdio(&args.folder);
-    let asks = !context.global.check && !context.global.yes && context.can_ask();
     if !context.global.check {
         refuse_unproved(args)?;
     }
@@ -307,6 +306,7 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
         None => args.node.iter().cloned().collect(),
     };
     let authority = key::authority(context, args)?;
+    let asks = !context.global.check && !context.global.yes && context.can_ask();
     let ca = &authority.cert;
     if now > ca.not_after || now < ca.not_before {
         let text = format!(
@@ -344,47 +344,41 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
         // A stick may have been mounted there while the key was awaited.
         refuse_unproved(args)?;
     }
-    let seen = signing.sign(&args.folder).inspect_err(|error| {
-        if matches!(error, CsrError::Half { .. }) && !signing.check {
-            show_unfinished(&signing, &args.folder);
-        }
-    })?;
+    let seen = sign_folder(&signing, &args.folder)?;
     if !asks || seen.count(State::Acceptable) == 0 {
         return report(context, &authority, &seen, args);
     }
     // Without a terminal, the command itself is the consent: the CA's owner signs many folders by script.
     context
         .interview()
-        .show(&acceptable(&seen), 1)
+        .show(&lines(&seen.requests, State::Acceptable), 1)
         .map_err(|_| declined())?;
     ask(context, "Sign these requests?")?;
     signing.check = false;
     signing.agreed = Some(&seen);
-    report(context, &authority, &signing.sign(&args.folder)?, args)
+    report(
+        context,
+        &authority,
+        &sign_folder(&signing, &args.folder)?,
+        args,
+    )
 }
 
-/// The subjects, usages and names of the requests that would be signed.
-fn acceptable(seen: &Signed) -> String {
-    let rows = seen.requests.iter();
-    rows.filter(|row| row.state == State::Acceptable)
+/// The subjects, usages and names of the requests in this state.
+fn lines(rows: &[Row], state: State) -> String {
+    rows.iter()
+        .filter(|row| row.state == state)
         .map(line)
         .collect()
 }
 
-/// Shows what may have been signed before a certificate could not be written: whoever made the folder can cause that.
-fn show_unfinished(signing: &Signing, folder: &Path) {
-    let look = Signing {
-        check: true,
-        again: true,
-        partial: true,
-        ..*signing
-    };
-    if let Ok(seen) = look.sign(folder) {
-        stderr(&format!(
-            "some of these may have been signed:\n{}",
-            acceptable(&seen)
-        ));
-    }
+/// Shows what was signed before an error: whoever made the folder can cause one.
+fn sign_folder(signing: &Signing, folder: &Path) -> Result<Signed, CsrError> {
+    signing.sign(folder).inspect_err(|error| {
+        if let CsrError::Half { requests, .. } = error {
+            stderr(&lines(requests, State::Signed));
+        }
+    })
 }
 
 /// Refuses folders that anybody may have had, unless the operator has their digests: an added request looks like the node's own.
@@ -436,6 +430,10 @@ fn report(
         list(signed);
     }
     if let Some(failure) = refusal(signed) {
+        if context.json() {
+            // The JSON of a failure has no rows.
+            stderr(&lines(&signed.requests, State::Signed));
+        }
         return Err(failure);
     }
     if count(State::Elsewhere) == signed.requests.len() {

@@ -6,13 +6,10 @@ pub mod question;
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
-use std::os::fd::{AsFd as _, BorrowedFd};
+use std::os::fd::AsFd as _;
 use std::sync::OnceLock;
 
-use rustix::fs::{FileType, fstat};
-
-use crate::cli::context::environment;
-use crate::host::removable::Medium;
+use crate::cli::config::descriptor;
 use crate::pki::name::{is_unsafe, visible};
 use crate::report::text::{Paint, Tone};
 
@@ -95,53 +92,9 @@ pub fn document(text: &str) {
     }
 }
 
-/// Whether stdout is a file on a stick, or one that others own or may read, as the shell makes it for `> FILE`. Another mode would not close it to a user who has
-/// already opened it. The shell also opens the FIFO of another user, and his pipe or terminal behind a link.
+/// Whether a key that is printed could reach another user.
 pub fn is_stdout_readable_by_others() -> bool {
-    let stdout = io::stdout();
-    fstat(&stdout).is_ok_and(|stat| {
-        if FileType::from_raw_mode(stat.st_mode).is_file() {
-            return stat.st_mode & 0o044 != 0
-                || !is_own(stat.st_uid)
-                || is_on_foreign_disk(stdout.as_fd());
-        }
-        !is_operator(stat.st_uid) && !is_own_terminal(stdout.as_fd())
-    })
-}
-
-/// Whether another user than the operator owns an open file, or may write to a regular one.
-pub fn is_changeable_by_others(file: BorrowedFd) -> bool {
-    fstat(file).is_ok_and(|stat| {
-        let is_shared =
-            FileType::from_raw_mode(stat.st_mode).is_file() && stat.st_mode & 0o022 != 0;
-        is_shared || !is_operator(stat.st_uid) && !is_own_terminal(file)
-    })
-}
-
-/// Whether an open file is a regular one on a removable disk or a share.
-pub fn is_on_foreign_disk(file: BorrowedFd) -> bool {
-    let is_regular = fstat(file).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file());
-    is_regular && Medium::of(file).is_some()
-}
-
-fn is_own(uid: u32) -> bool {
-    [0, rustix::process::geteuid().as_raw()].contains(&uid)
-}
-
-/// After `su -`, the terminal still belongs to the user who logged in.
-fn is_own_terminal(file: BorrowedFd) -> bool {
-    rustix::termios::tcgetsid(file)
-        .is_ok_and(|session| rustix::process::getsid(None) == Ok(session))
-}
-
-/// Whether this user runs the command, or became root for it.
-fn is_operator(uid: u32) -> bool {
-    if is_own(uid) {
-        return true;
-    }
-    let login = std::fs::read_to_string("/proc/self/loginuid").ok();
-    let mut known = login.into_iter().chain(environment("SUDO_UID"));
-    known.any(|known| known.parse() == Ok(uid))
+    descriptor::is_readable_by_others(io::stdout().as_fd())
 }
 
 /// Why stdout did not take all data, such as a full disk behind `> file`.
@@ -182,6 +135,14 @@ const COLOURS: [&str; 5] = ["[0m", "[1m", "[31m", "[32m", "[33m"];
 /// Whether the operator can be asked: stdin is a terminal, and `/dev/tty` opens.
 pub fn can_ask() -> bool {
     io::stdin().is_terminal() && File::open("/dev/tty").is_ok()
+}
+
+/// Makes the terminal stdin again, after a pipe there has been read. Without a terminal, stdin stays.
+pub fn reopen_stdin() -> io::Result<()> {
+    match File::open("/dev/tty") {
+        Ok(terminal) if io::stderr().is_terminal() => Ok(rustix::stdio::dup2_stdin(terminal)?),
+        _ => Ok(()),
+    }
 }
 
 /// Rows and columns of the terminal; 24 and 80 if they are unknown, as on a serial line.

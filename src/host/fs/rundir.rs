@@ -412,10 +412,13 @@ impl RunDir {
 
     fn open_to_write(&self, name: &str, how: OFlags) -> Result<File, StoreError> {
         let entry = self.entry(name, Missing::Create)?;
-        // A copied tree can have a device here, and opening one can do something.
+        // A copied tree can have a device or a FIFO here, and opening one can do something.
         let stat = rustix::fs::statat(entry.directory(), entry.name, AtFlags::SYMLINK_NOFOLLOW);
         let kind = stat.map(|stat| FileType::from_raw_mode(stat.st_mode));
-        if matches!(kind, Ok(FileType::BlockDevice | FileType::CharacterDevice)) {
+        if matches!(
+            kind,
+            Ok(FileType::BlockDevice | FileType::CharacterDevice | FileType::Fifo)
+        ) {
             return Err(failed!(Write, entry.path)(Errno::NXIO));
         }
         let flags = how | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;

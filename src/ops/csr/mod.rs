@@ -49,7 +49,12 @@ pub enum CsrError {
     Elsewhere(PathBuf),
     /// Some certificates are written, others are not.
     #[error("not all requests in {} could be signed", folder.display())]
-    Half { folder: PathBuf, source: StoreError },
+    Half {
+        folder: PathBuf,
+        source: StoreError,
+        /// What became of the requests up to then.
+        requests: Vec<signed::Row>,
+    },
     #[error("cannot make a request for {id}")]
     Issue { id: String, source: IssueError },
     #[error("{} {source}", path.display())]

@@ -4,6 +4,7 @@
 //! folder each, so that ten thousand requests need no more memory than a few.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::path::Path;
 
 use serde_json::Value;
@@ -35,6 +36,7 @@ const MOST_UNNAMED: usize = 10;
 
 const ASK_AGAIN: &str = "ask for the folder again";
 const ASK_NODE_AGAIN: &str = "run this on the node again: rescue-kit csr generate --out -";
+const COPY_AGAIN: &str = "copy the folder again from where it was made";
 const DO_NOT: &str = "do not sign it; ask for the folder again";
 
 /// The CA and the rules by which it signs.
@@ -91,50 +93,41 @@ impl Signing<'_> {
         let root = RunDir::on_host(folder)?;
         let rights = Disk::open(Path::new("/"))?.rights_in(&root.path())?;
         let (names, is_shared) = (folders(&root, rights)?, rights != Rights::Own);
-        // Two workers a core: one signs while the other waits for the file system.
-        let outcome = parallel::each(&names, 2, |name| {
-            let inside = if name.is_empty() {
-                Some(root.clone())
-            } else {
-                root.inside(name)?
-            };
-            inside.map_or(Ok(None), |directory| {
-                // Its owner may have renamed it for the moment in which `folders` looked.
-                if is_shared {
-                    root.refuse_owner_of(&directory)?;
-                }
-                self.sign_files(name, &Files::Directory(directory))
-            })
+        // Two workers a core: one signs while the other waits for the file system. The error of one folder stops no other.
+        let Ok(outcome) = parallel::each(&names, 2, |name| {
+            let mut rows = Vec::new();
+            let done = inside(&root, name, is_shared).and_then(|directory| {
+                let files = directory.map(Files::Directory);
+                files.map_or(Ok(false), |files| self.sign_files(name, &files, &mut rows))
+            });
+            Ok::<_, Infallible>((rows, done))
         });
         let sign = watch.millis();
-        let half = |source| CsrError::Half {
-            folder: folder.to_path_buf(),
-            source,
+        let synced = if self.check { Ok(()) } else { root.sync_all() };
+        let (rows, done): (Vec<Vec<Row>>, Vec<_>) = outcome.into_iter().unzip();
+        let mut requests: Vec<Row> = rows.into_iter().flatten().collect();
+        let has_manifest: Vec<bool> = match synced.and_then(|()| done.into_iter().collect()) {
+            Ok(has_manifest) => has_manifest,
+            Err(source) => {
+                return Err(CsrError::Half {
+                    folder: folder.to_path_buf(),
+                    source,
+                    requests,
+                });
+            },
         };
-        if !self.check {
-            root.sync_all().map_err(half)?;
-        }
-        let outcome = outcome.map_err(|error| match error {
-            CsrError::Store(source) => half(source),
-            other => other,
-        });
-        let outcome = outcome?;
-        let found = names
-            .iter()
-            .zip(&outcome)
-            .filter(|(_, rows)| rows.is_some());
+        let found = names.iter().zip(has_manifest).filter(|(_, has)| *has);
         let found: BTreeSet<&str> = found.map(|(name, _)| name.as_str()).collect();
+        if found.is_empty() {
+            return Err(CsrError::NoRequests(folder.to_path_buf()));
+        }
         let missing = self
             .nodes
             .iter()
             .filter(|node| !found.contains("") && !found.contains(node.as_str()));
-        let missing = missing.map(|node| Row::refused(node, MANIFEST, "is missing", ASK_AGAIN));
-        let rows: Vec<Vec<Row>> = outcome.into_iter().flatten().collect();
-        if rows.is_empty() {
-            return Err(CsrError::NoRequests(folder.to_path_buf()));
-        }
+        requests.extend(missing.map(|node| Row::refused(node, MANIFEST, "is missing", ASK_AGAIN)));
         Ok(Signed {
-            requests: rows.into_iter().flatten().chain(missing).collect(),
+            requests,
             milliseconds: Times {
                 sign,
                 sync: watch.millis() - sign,
@@ -159,52 +152,60 @@ impl Signing<'_> {
                     return Ok((Signed::of(vec![row]), None));
                 },
             };
-            let rows = self.sign_files(name, &files)?.unwrap_or_default();
+            let mut rows = Vec::new();
+            self.sign_files(name, &files, &mut rows)?;
             Ok((Signed::of(rows), files.into_text()))
         })
     }
 
-    /// Signs the requests of one node. Returns `None` without a manifest.
-    fn sign_files(&self, name: &str, files: &Files) -> Result<Option<Vec<Row>>, CsrError> {
-        let folder = match self.open(name, files)? {
-            None => return Ok(None),
+    /// Signs the requests of one node, and returns whether it has a manifest. `rows` says what was signed, also after an error.
+    fn sign_files(
+        &self,
+        name: &str,
+        files: &Files,
+        rows: &mut Vec<Row>,
+    ) -> Result<bool, StoreError> {
+        let folder = match self.open(name, files) {
+            None => return Ok(false),
             Some(Ok(folder)) => folder,
-            Some(Err(row)) => return Ok(Some(vec![row])),
+            Some(Err(row)) => {
+                rows.push(row);
+                return Ok(true);
+            },
         };
         let entries = folder.manifest.requests.iter();
         let wanted = entries.filter(|entry| self.only.is_empty() || self.only.contains(&entry.id));
         let examined: Vec<(&Entry, Result<Request, Box<Row>>)> = wanted
             .map(|entry| (entry, self.examine(&folder, entry)))
             .collect();
-        let mut rows = folder.unnamed();
+        rows.extend(folder.unnamed());
         let refused = |row: &Row| row.state == State::Refused;
         let is_refused = rows.iter().any(refused)
             || examined
                 .iter()
                 .any(|(_, examined)| examined.as_ref().is_err_and(|row| refused(row)));
         for (entry, examined) in examined {
-            rows.push(match examined {
-                Err(row) => *row,
-                Ok(_) if is_refused && !self.partial => Row::of(name, entry, State::Held),
-                Ok(request) => self.answer(&folder, entry, &request)?,
-            });
+            let (row, text) = match examined {
+                Err(row) => (*row, None),
+                Ok(_) if is_refused && !self.partial => (Row::of(name, entry, State::Held), None),
+                Ok(request) => self.answer(&folder, entry, &request),
+            };
+            // First: a write that fails can leave the certificate on the disk.
+            rows.push(row);
+            if let Some(text) = text {
+                files.write(&entry.answer_file(), text.as_bytes())?;
+            }
         }
-        Ok(Some(rows))
+        Ok(true)
     }
 
     /// Reads the manifest. Returns `None` if there is none, and a row with the reason if it cannot be used.
-    fn open<'a>(
-        &'a self,
-        name: &'a str,
-        files: &'a Files,
-    ) -> Result<Option<Result<Folder<'a>, Row>>, CsrError> {
-        let refuse = |why: &str, hint| Ok(Some(Err(Row::refused(name, MANIFEST, why, hint))));
-        let hint = "copy the folder again from where it was made";
+    fn open<'a>(&'a self, name: &'a str, files: &'a Files) -> Option<Result<Folder<'a>, Row>> {
+        let refuse = |why: &str, hint| Some(Err(Row::refused(name, MANIFEST, why, hint)));
         // Parsed JSON can take seventy times its size.
         let json = match files.read(MANIFEST, PEM_LIMIT) {
-            Ok(Some(json)) => json,
-            Ok(None) => return Ok(None),
-            Err(error) => return refuse(&unreadable(&error), hint),
+            Ok(json) => json?,
+            Err(error) => return refuse(&unreadable(&error), COPY_AGAIN),
         };
         let node = match self.node(name) {
             Ok(node) => node,
@@ -217,7 +218,7 @@ impl Signing<'_> {
         }
         let manifest = match Manifest::parse(&json) {
             Ok(manifest) => manifest,
-            Err(error) => return refuse(&error.to_string(), hint),
+            Err(error) => return refuse(&error.to_string(), COPY_AGAIN),
         };
         if let (Some(node), Some(claimed)) = (node, &manifest.node.name)
             && node != claimed
@@ -225,16 +226,20 @@ impl Signing<'_> {
             let why = format!("is from the node `{}` instead of `{node}`", word(claimed));
             return refuse(&why, "do not sign it; ask who made it");
         }
+        let names = match files.names() {
+            Ok(names) => names.into_iter().collect(),
+            Err(error) => return refuse(&unreadable(&error), COPY_AGAIN),
+        };
         let asked = manifest.authorities.iter();
         let ours = asked.filter_map(|(id, asked)| Some((id.clone(), self.nodes_copies(asked)?)));
-        Ok(Some(Ok(Folder {
+        Some(Ok(Folder {
             name,
-            names: files.names()?.into_iter().collect(),
+            names,
             ours: ours.collect(),
             files,
             manifest,
             node,
-        })))
+        }))
     }
 
     /// The node that a folder must be from; `None` if the operator named none.
@@ -265,7 +270,14 @@ impl Signing<'_> {
                 DO_NOT,
             ));
         }
-        if !folder.ours.contains_key(&entry.signer) || self.is_of_other_ca(entry) {
+        let has_system_group = entry
+            .asks
+            .groups
+            .iter()
+            .any(|group| group.starts_with("system:"));
+        if !folder.ours.contains_key(&entry.signer)
+            || self.is_of_other_ca(&entry.id, has_system_group)
+        {
             return Err(Box::new(Row::of(folder.name, entry, State::Elsewhere)));
         }
         if self.differs_from_nodes_copy(folder, entry) {
@@ -309,11 +321,8 @@ impl Signing<'_> {
         // The usages of a certificate that the operator left out do not count, nor of one that this CA would not sign.
         let mut wanted = entry.clone();
         wanted.serves.retain(|id| {
-            let alone = Entry {
-                id: id.clone(),
-                ..entry.clone()
-            };
-            (self.only.is_empty() || self.only.contains(id)) && !self.is_of_other_ca(&alone)
+            (self.only.is_empty() || self.only.contains(id))
+                && !self.is_of_other_ca(id, has_system_group)
         });
         let refusals = self.terms.refusals(&request, &wanted, self.profile, node);
         if !refusals.is_empty() {
@@ -365,7 +374,14 @@ impl Signing<'_> {
         Err(Box::new(Row::refused(folder.name, &file, &why, hint)))
     }
 
-    fn answer(&self, folder: &Folder, entry: &Entry, request: &Request) -> Result<Row, CsrError> {
+    /// The row of a request that may be signed, and the certificate with its chain if it was.
+    fn answer(&self, folder: &Folder, entry: &Entry, request: &Request) -> (Row, Option<String>) {
+        let refuse = |why: &str| {
+            (
+                Row::refused(folder.name, &entry.request_file(), why, DO_NOT),
+                None,
+            )
+        };
         let (not_after, capped) = self.end(entry);
         let row = |state| Row {
             not_after: Some(not_after),
@@ -375,42 +391,26 @@ impl Signing<'_> {
         };
         let acceptable = row(State::Acceptable);
         if self.check {
-            return Ok(acceptable);
+            return (acceptable, None);
         }
         if self
             .agreed
             .is_some_and(|agreed| !agreed.requests.contains(&acceptable))
         {
-            let why = "changed after it was shown";
-            return Ok(Row::refused(
-                folder.name,
-                &entry.request_file(),
-                why,
-                DO_NOT,
-            ));
+            return refuse("changed after it was shown");
         }
         let ca = &self.authority.cert;
         let not_before = self.now.backdated().max(ca.not_before);
         let leaf = issue::answer(request, self.authority, not_before, not_after);
         let leaf = match leaf {
             Ok(leaf) => leaf,
-            Err(error) => {
-                let why = format!("cannot be signed: {error}");
-                return Ok(Row::refused(
-                    folder.name,
-                    &entry.request_file(),
-                    &why,
-                    DO_NOT,
-                ));
-            },
+            Err(error) => return refuse(&format!("cannot be signed: {error}")),
         };
         let mut text = pem::encode("CERTIFICATE", &leaf).to_string();
         for link in &self.authority.chain {
             text.push_str(&link.to_pem());
         }
-        let file = entry.answer_file();
-        folder.files.write(&file, text.as_bytes())?;
-        Ok(row(State::Signed))
+        (row(State::Signed), Some(text))
     }
 
     /// The expiry of the new certificate, and what shortened its validity.
@@ -431,15 +431,14 @@ impl Signing<'_> {
     /// Whether the layout has this certificate signed by another CA than this one. A manifest could claim anything: with a certificate of
     /// etcd's CA, a worker could change all data of the cluster, and the cluster's CA could make it the API server. So the CA's name
     /// decides where kubeadm's names tell the CAs apart, and else the operator.
-    fn is_of_other_ca(&self, entry: &Entry) -> bool {
+    fn is_of_other_ca(&self, id: &String, has_system_group: bool) -> bool {
         let profile = self.profile;
-        let Ok(rule) = terms::credential(&entry.id, profile) else {
+        let Ok(rule) = terms::credential(id, profile) else {
             return false;
         };
         let is_for_etcd = ETCD_CAS.contains(&rule.signer.as_str());
         // These groups mean nothing to etcd, but much to the API server.
-        let mut groups = entry.asks.groups.iter();
-        let opens_api = is_for_etcd && groups.any(|group| group.starts_with("system:"));
+        let opens_api = is_for_etcd && has_system_group;
         let own = self.authority.cert.subject.common_name();
         let own = own.as_deref();
         let is_of_cluster = own == Some("kubernetes");
@@ -452,7 +451,7 @@ impl Signing<'_> {
                 rule.signer != "ca" || !is_of_cluster && profile.authority.len() > 1
             },
             // Some name all CAs `kubernetes`. A control plane gains nothing by another one.
-            _ if !is_of_cluster || self.only.contains(&entry.id) => false,
+            _ if !is_of_cluster || self.only.contains(id) => false,
             _ => {
                 let stated = |id: &String| profile.authority.get(id)?.name.as_deref();
                 let is_named = profile.authority.keys().any(|id| stated(id) == own);
@@ -502,6 +501,19 @@ impl Folder<'_> {
     }
 }
 
+/// Opens the folder with one of the names of [`folders`]; `None` if it is no directory.
+fn inside(root: &RunDir, name: &str, is_shared: bool) -> Result<Option<RunDir>, StoreError> {
+    let directory = match name {
+        "" => Some(root.clone()),
+        _ => root.inside(name)?,
+    };
+    // Its owner may have renamed it for the moment in which `folders` looked.
+    if let Some(directory) = directory.as_ref().filter(|_| is_shared) {
+        root.refuse_owner_of(directory)?;
+    }
+    Ok(directory)
+}
+
 /// Returns the empty name for the folder itself if it has a manifest, else the names of everything in it.
 fn folders(root: &RunDir, rights: Rights) -> Result<Vec<String>, StoreError> {
     let is_one = root.exists(MANIFEST)?;
@@ -527,7 +539,9 @@ fn folders(root: &RunDir, rights: Rights) -> Result<Vec<String>, StoreError> {
 /// The error without the file's name, which the row has already.
 fn unreadable(error: &StoreError) -> String {
     match error {
-        StoreError::Read { source, .. } => format!("cannot be read: {source}"),
+        StoreError::List { source, .. } | StoreError::Read { source, .. } => {
+            format!("cannot be read: {source}")
+        },
         StoreError::TooLarge { limit, .. } => format!("is larger than {limit} bytes"),
         other => other.to_string(),
     }

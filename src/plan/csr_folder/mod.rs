@@ -31,6 +31,9 @@ pub const SCHEMA: &str = "rescue-kit/requests/v1";
 
 pub const MANIFEST: &str = "manifest.json";
 
+/// How many credentials may share a certificate. No layout has so many.
+const MOST_SERVED: usize = 100;
+
 /// The requests of a node.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Manifest {
@@ -121,6 +124,8 @@ pub enum ManifestError {
     /// Two entries have the same id.
     #[error("names `{0}` twice")]
     Twice(String),
+    #[error("names more than {MOST_SERVED} credentials for the certificate of `{0}`")]
+    Crowded(String),
     /// An id is not a valid file name.
     #[error("has the id `{0}`, which is not a plain file name")]
     Id(String),
@@ -149,6 +154,9 @@ impl Manifest {
             if entry.file != entry.request_file() {
                 let (id, file) = (entry.id.clone(), word(&entry.file));
                 return Err(ManifestError::File { id, file });
+            }
+            if entry.serves.len() > MOST_SERVED {
+                return Err(ManifestError::Crowded(entry.id.clone()));
             }
             if !known.insert(entry.id.as_str()) {
                 return Err(ManifestError::Twice(entry.id.clone()));
