@@ -255,7 +255,7 @@ pub(super) fn refuse_signing_for_copy(target: &Target, key: Option<&Path>) -> Re
         "your key would sign what the copied files in {} say about an earlier run",
         target.state.root().display()
     );
-    let hint = "repeat the command without --sign-key; next time, keep the runs outside of the copy with an absolute --state-dir";
+    let hint = "repeat the command without --sign-key and RESCUE_KIT_SIGN_KEY; next time, keep the runs outside of the copy with an absolute --state-dir";
     Err(Failure::new(Exit::Refused, text, hint))
 }
 

@@ -184,7 +184,10 @@ pub(super) fn apply(
     origin::refuse_earlier_plan(&target, file, &bytes, approval.typed)?;
     let plan = plan::parse(file, &bytes)?;
     let is_unproved = origin == Origin::Node && approval.typed.is_none();
-    if is_unproved && target.has_copied_state() && plan.chooses_contents(target.look.now) {
+    // An optional Secret gets new rights only if `--only` names it.
+    let names_secrets = target.disk.has_secrets() && !plan.policy.only.is_empty();
+    let chooses = names_secrets || plan.chooses_contents(target.look.now);
+    if is_unproved && target.has_copied_state() && chooses {
         let path = file.display().to_string();
         return Err(RescueError::PlanOfCopy { path }.into());
     }

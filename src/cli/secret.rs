@@ -120,7 +120,7 @@ pub(super) fn own(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, 
         } else if holds_for(path, is_changeable_by_others) {
             "is a file that another user can change"
         } else if holds_for(path, is_public) {
-            "is a file that every user can read"
+            "is a file whose content other users can know"
         } else {
             return read(context, path);
         };
@@ -143,7 +143,12 @@ fn holds_for(descriptor: &Path, test: impl Fn(BorrowedFd) -> bool) -> bool {
     opened.is_ok_and(|file| test(file.as_fd()))
 }
 
-pub(super) fn is_stdin(path: &Path) -> bool {
+/// Whether reading this path uses up stdin.
+pub(super) fn takes_stdin(path: &Path) -> bool {
+    is_stdin(path) || is_descriptor(path) && path.ends_with("0")
+}
+
+fn is_stdin(path: &Path) -> bool {
     ["-", "/dev/stdin"].map(Path::new).contains(&path)
 }
 

@@ -1,5 +1,7 @@
 //! The ledger: lists the certificates that runs created, replaced and revoked, from their journals.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::Serialize;
 
 use crate::apply::journal::{self, Body, Direction, Issued, Record};
@@ -52,7 +54,8 @@ pub fn entries(plan: &Plan, log: &[Record]) -> Vec<Entry> {
     };
     let mut operator = &begin.operator;
     let mut entries = Vec::new();
-    for record in log {
+    let not_installed = not_installed(plan, log);
+    for (index, record) in log.iter().enumerate() {
         if let Body::Resume {
             operator: Some(other),
             ..
@@ -83,7 +86,7 @@ pub fn entries(plan: &Plan, log: &[Record]) -> Vec<Entry> {
             let name = format!("copy:{}", path.display());
             entries.push(entry(Action::Update, name, *not_after, serial));
         }
-        if let Some(credential) = not_installed(plan, record, log)
+        if let Some(credential) = not_installed.get(&index)
             && let Some(issued) = last_issued(log, credential)
         {
             let name = format!("not-installed:{credential}");
@@ -127,28 +130,27 @@ fn last_issued<'a>(log: &'a [Record], credential: &str) -> Option<&'a Issued> {
     all.filter(|one| one.credential == credential).last()
 }
 
-/// Returns the credential if this record is the last attempt to complete its replacement, and none succeeded. Whoever may read its
-/// files can have kept the new ones from under their temporary names.
-fn not_installed<'a>(plan: &'a Plan, record: &Record, log: &[Record]) -> Option<&'a str> {
-    let Body::Intent {
-        step: tried,
-        way: Direction::Forward,
-        ..
-    } = record.body
-    else {
-        return None;
-    };
-    let last = log.iter().rfind(|other| match &other.body {
-        Body::Intent { step, way, .. }
-        | Body::Outcome {
-            step,
-            way,
-            result: Ok(_),
-        } => (*step, *way) == (tried, Direction::Forward),
-        _ => false,
-    });
-    last.filter(|last| std::ptr::eq(*last, record))?;
-    last_of_credential(plan, tried, Direction::Forward)
+/// The credentials whose replacement was begun and not completed, each with the index of the record of its last attempt. Whoever may
+/// read their files can have kept the new ones from under their temporary names.
+fn not_installed<'a>(plan: &'a Plan, log: &[Record]) -> BTreeMap<usize, &'a str> {
+    let (mut tried, mut completed) = (BTreeMap::new(), BTreeSet::new());
+    for (index, record) in log.iter().enumerate() {
+        match record.body {
+            Body::Intent {
+                step,
+                way: Direction::Forward,
+                ..
+            } => tried.extend(plan.commit(step).map(|commit| (&*commit.credential, index))),
+            Body::Outcome {
+                step,
+                way: way @ Direction::Forward,
+                result: Ok(_),
+            } => completed.extend(last_of_credential(plan, step, way)),
+            _ => {},
+        }
+    }
+    let open = tried.into_iter().filter(|(id, _)| !completed.contains(id));
+    open.map(|(id, index)| (index, id)).collect()
 }
 
 /// Returns action, grant and serial number for a record that gives or revokes access. A credential that cannot be revoked has an entry

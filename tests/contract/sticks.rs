@@ -395,9 +395,13 @@ fn no_folder_hides_what_was_signed_in_the_others_or_keeps_it_from_being_signed()
         for name in a b c d e f; do cp -r all/z all/$name; mkdir all/$name/.apiserver.crt.new; done
         set -- csr sign all --many --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
         status=0; rk "$@" 2>said || status=$?
-        [ $status = 7 ]; [ -e all/z/apiserver.crt ]; grep -q '^z/apiserver  *signed' said; grep -q '^a/apiserver  *signed' said
+        [ $status = 7 ]; [ -e all/z/apiserver.crt ]; grep -q '^z/apiserver  *signed until' said; grep -q '^a/apiserver  *signed, but' said
         rmdir all/*/.apiserver.crt.new; rm all/b/apiserver.csr
-        refused 'a/apiserver signed until .* kubernetes.default.svc' "$@" --output json"#;
+        refused 'a/apiserver signed until .* kubernetes.default.svc' "$@" --output json
+        # Without these capabilities, root cannot open a folder of mode 0.
+        rm -r all/b all/z/apiserver.crt; chmod 0 all/c
+        setpriv --bounding-set -dac_override,-dac_read_search "$binary" "$@" --check >said 2>&1 || [ $? = 5 ]
+        grep -q '^z/apiserver  *would be signed' said; grep -q 'c/manifest.json cannot be read' said"#;
     with_stick("ext4", script);
 }
 
@@ -415,8 +419,9 @@ fn the_operators_key_signs_no_earlier_run_of_a_copied_tree() {
 #[test]
 fn an_open_file_that_all_can_read_is_no_secret_and_names_no_reader() {
     let script = r"ssh-keygen -q -t ed25519 -N '' -f key; chmod 644 key key.pub
-        refused 'every user can read' run --all --yes --sign-key /dev/fd/3 3<key
-        refused 'every user can read' backup create --to stick --encrypt-to passphrase --passphrase-file - <key
+        refused 'other users can know' run --all --yes --sign-key /dev/fd/3 3<key
+        refused 'other users can know' backup create --to stick --encrypt-to passphrase --passphrase-file - <key
+        refused 'other users can know' backup create --to stick --encrypt-to passphrase --passphrase-file - </proc/$$/environ
         refused 'name the file itself' backup create --to stick --encrypt-to /dev/fd/3 3<key.pub
         rk backup create --to stick --encrypt-to key.pub";
     with_stick("ext4", script);

@@ -66,6 +66,9 @@ fn a_certificate_whose_replacement_failed_is_in_the_ledger() {
     assert_eq!(rows(&node), [kept, kept]);
     node.run(&["resume", "--yes"]).exits(0);
     assert_eq!(rows(&node), [kept, "scheduler.conf UPDATE"]);
+    // The first of its two steps has both the certificate and the key.
+    faulty(&node, &FEW, "intent:c01:forward=error").exits(6);
+    assert_eq!(rows(&node)[2..], ["not-installed:kubelet-client CREATE"]);
 }
 
 #[test]

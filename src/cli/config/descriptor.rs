@@ -4,7 +4,7 @@ use std::os::fd::BorrowedFd;
 
 use rustix::fs::{FileType, fstat};
 
-use crate::cli::config::is_trusted;
+use crate::cli::config::{is_of_kernel, is_trusted};
 use crate::cli::context::environment;
 use crate::host::removable::Medium;
 
@@ -30,11 +30,13 @@ pub fn is_changeable_by_others(file: BorrowedFd) -> bool {
     })
 }
 
-/// Whether an open file is a regular one that every user can read. The shell may have followed a user's link to such a file of root's.
+/// Whether an open file is a regular one that every user can read, or one of the kernel. The shell may have followed a user's link to
+/// a file of root's whose content he knows.
 pub fn is_public(file: BorrowedFd) -> bool {
-    fstat(file).is_ok_and(|stat| {
+    let is_readable = fstat(file).is_ok_and(|stat| {
         FileType::from_raw_mode(stat.st_mode).is_file() && stat.st_mode & 0o004 != 0
-    })
+    });
+    is_readable || is_of_kernel(file)
 }
 
 /// Whether an open file is a regular one on a removable disk or a share.

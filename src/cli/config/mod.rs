@@ -4,7 +4,7 @@ pub mod descriptor;
 pub mod rotation;
 
 use std::collections::BTreeMap;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -434,8 +434,7 @@ fn with_owner(path: &Path, limit: u64) -> Result<(Vec<u8>, bool), Failure> {
     let file = open_confined(path)?;
     let metadata = file.metadata().map_err(unreadable)?;
     // Another user's link can lead to what the kernel says about his process, and he can let the reader wait for ever.
-    let is_of_kernel =
-        rustix::fs::fstatfs(&file).is_ok_and(|found| [rights::PROC, SYSFS].contains(&found.f_type));
+    let is_of_kernel = is_of_kernel(file.as_fd());
     let medium = Medium::of(file.as_fd());
     let has_become_link = on.is_some() && medium != on;
     if is_of_kernel || has_become_link || !metadata.is_file() {
@@ -549,6 +548,10 @@ fn refuse_vanishing(path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     Err(unusable(path, OF_ANOTHER))
+}
+
+fn is_of_kernel(file: BorrowedFd) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|found| [rights::PROC, SYSFS].contains(&found.f_type))
 }
 
 fn is_trusted(uid: u32) -> bool {

@@ -44,7 +44,7 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
     }
     let key = key(context, args)?;
     let mut secrets = args.passphrase_file.iter().chain([&args.ca_key]);
-    if secrets.any(|path| secret::is_stdin(path)) {
+    if secrets.any(|path| secret::takes_stdin(path)) {
         // Else nobody would be asked before the requests are signed.
         terminal::reopen_stdin().map_err(|error| {
             let text = format!("cannot read from /dev/tty: {error}");

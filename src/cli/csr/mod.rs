@@ -377,6 +377,7 @@ fn sign_folder(signing: &Signing, folder: &Path) -> Result<Signed, CsrError> {
     signing.sign(folder).inspect_err(|error| {
         if let CsrError::Half { requests, .. } = error {
             stderr(&lines(requests, State::Signed));
+            stderr(&lines(requests, State::Unwritten));
         }
     })
 }
@@ -536,6 +537,7 @@ fn line(row: &Row) -> String {
         State::Held => "not signed, because another request of its folder is refused".to_owned(),
         State::Refused => "is refused".to_owned(),
         State::Signed => format!("signed until {}", end(row)),
+        State::Unwritten => "signed, but could not be written".to_owned(),
     };
     let mut out = format!("{name:<26} {what}\n");
     if let Some(asks) = &row.asks {

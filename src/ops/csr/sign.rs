@@ -96,10 +96,22 @@ impl Signing<'_> {
         // Two workers a core: one signs while the other waits for the file system. The error of one folder stops no other.
         let Ok(outcome) = parallel::each(&names, 2, |name| {
             let mut rows = Vec::new();
-            let done = inside(&root, name, is_shared).and_then(|directory| {
-                let files = directory.map(Files::Directory);
-                files.map_or(Ok(false), |files| self.sign_files(name, &files, &mut rows))
-            });
+            let done = match inside(&root, name, is_shared) {
+                Ok(Some(directory)) => {
+                    self.sign_files(name, &Files::Directory(directory), &mut rows)
+                },
+                Ok(None) => Ok(false),
+                Err(error @ StoreError::Open { .. }) => {
+                    rows.push(Row::refused(
+                        name,
+                        MANIFEST,
+                        &unreadable(&error),
+                        COPY_AGAIN,
+                    ));
+                    Ok(true)
+                },
+                Err(error) => Err(error),
+            };
             Ok::<_, Infallible>((rows, done))
         });
         let sign = watch.millis();
@@ -190,11 +202,13 @@ impl Signing<'_> {
                 Ok(_) if is_refused && !self.partial => (Row::of(name, entry, State::Held), None),
                 Ok(request) => self.answer(&folder, entry, &request),
             };
-            // First: a write that fails can leave the certificate on the disk.
-            rows.push(row);
-            if let Some(text) = text {
-                files.write(&entry.answer_file(), text.as_bytes())?;
+            let written = text.map(|text| files.write(&entry.answer_file(), text.as_bytes()));
+            if let Some(Err(error)) = written {
+                let state = State::Unwritten;
+                rows.push(Row { state, ..row });
+                return Err(error);
             }
+            rows.push(row);
         }
         Ok(true)
     }
@@ -539,7 +553,9 @@ fn folders(root: &RunDir, rights: Rights) -> Result<Vec<String>, StoreError> {
 /// The error without the file's name, which the row has already.
 fn unreadable(error: &StoreError) -> String {
     match error {
-        StoreError::List { source, .. } | StoreError::Read { source, .. } => {
+        StoreError::List { source, .. }
+        | StoreError::Open { source, .. }
+        | StoreError::Read { source, .. } => {
             format!("cannot be read: {source}")
         },
         StoreError::TooLarge { limit, .. } => format!("is larger than {limit} bytes"),

@@ -82,6 +82,8 @@ pub enum State {
     Held,
     Refused,
     Signed,
+    /// It was signed, and writing the certificate failed. That can leave it on the disk.
+    Unwritten,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize)]
