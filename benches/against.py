@@ -1,5 +1,6 @@
 """`scripts/bench --against BINARY`: times each command that works on files with two binaries, alternately."""
 
+import hashlib
 import os
 import shlex
 import shutil
@@ -30,7 +31,7 @@ CASES = [
     ("expired", ["inspect --output json"]),
     ("expired", ["plan"]),
     ("expired", [RUN]),
-    ("expired", ["plan --out plan.json", "apply plan.json --yes"]),
+    ("expired", ["plan --out plan.json", "apply plan.json --yes --sha256 DIGEST"]),
     ("expired", [RUN, "rollback --yes"]),
     ("expired", [RUN, "verify"]),
     ("expired", [RUN, "runs list"]),
@@ -108,6 +109,8 @@ def timed(binary, prepared, line, here):
 
 
 def call(binary, line, here):
+    if "DIGEST" in line:
+        line = line.replace("DIGEST", hashlib.sha256((here / "plan.json").read_bytes()).hexdigest())
     words = [next(here.glob(word)) if "*" in word else word for word in shlex.split(line)]
     environment = {"HOME": str(here), "RESCUE_KIT_ROOT": str(here / "root"), "PATH": os.defpath}
     begin = time.perf_counter()

@@ -604,19 +604,6 @@ fn a_ca_without_its_key_is_not_said_to_be_of_another_cluster() {
         .says("RK0104 CA etcd-ca");
 }
 
-/// `--only` is the operator's consent to give an optional Secret new rights.
-#[test]
-fn an_export_does_not_vouch_for_a_plan_that_names_credentials() {
-    let node = exported("kamaji", "expired");
-    let plan = node.root.with_file_name("plan.json");
-    let plan = plan.to_str().unwrap();
-    node.run(&["plan", "--out", plan, "--only", "apiserver"])
-        .exits(3);
-    node.run(&["apply", plan, "--yes"])
-        .exits(5)
-        .says("only the copied files say");
-}
-
 /// `kubectl replace` would make whoever sent the Secrets an administrator of the management cluster.
 #[test]
 fn a_manifest_with_other_objects_is_refused() {

@@ -270,8 +270,8 @@ fn refuse_unsafe_copy(directory: &Path) -> Result<(), Failure> {
     }
 }
 
-/// A copied tree can claim that it made the encrypted backup of another node, and would get the keys in it. It cannot if the
-/// state directory is outside of it.
+/// A copied tree can claim that it made the encrypted backup of another node, and would get the keys in it. Only a state directory
+/// outside of it knows whether it did: a signature does not say which tree is meant.
 fn refuse_keys_of_other_node(
     target: &Target,
     (archive, bytes): (&Path, &[u8]),
@@ -280,7 +280,11 @@ fn refuse_keys_of_other_node(
 ) -> Result<(), Failure> {
     let Manifest { node, profile, .. } = &backup.manifest;
     let is_meant = approval.typed.is_some() && *profile == target.profile.name;
-    if target.state.is_live() || !is_encrypted(bytes) || is_meant {
+    let is_copy = !target.disk.is_live() && !target.disk.is_in_cluster();
+    if !is_copy || !is_encrypted(bytes) || is_meant {
+        return Ok(());
+    }
+    if !target.has_copied_state() && restore::is_own(target, Digest::of(bytes))? {
         return Ok(());
     }
     let name = node.name.as_ref();

@@ -207,7 +207,9 @@ impl EndsProgram for CaError {
                     "correct the cause, then repeat the command: it writes the others",
                 );
             },
-            Self::Unreadable(_) => "restore it from a backup, or leave it out: name the others",
+            Self::Changed(_) | Self::Unreadable(_) => {
+                "restore it from a backup, or leave it out: name the others"
+            },
             Self::NoRoot(_) => {
                 "issue it there, then on every node: rescue-kit ca rotate trust --from DIR"
             },

@@ -181,16 +181,12 @@ pub(super) fn apply(
     // First, because a forged plan could choose the words and the hints of every other refusal.
     let is_own = |digest| Ok(origin::is_recorded(&target, digest)?);
     let origin = origin::accept((Kind::Plan, file), &bytes, &approval, is_own)?;
-    origin::refuse_earlier_plan(&target, file, &bytes, approval.typed)?;
-    let plan = plan::parse(file, &bytes)?;
-    let is_unproved = origin == Origin::Node && approval.typed.is_none();
-    // An optional Secret gets new rights only if `--only` names it.
-    let names_secrets = target.disk.has_secrets() && !plan.policy.only.is_empty();
-    let chooses = names_secrets || plan.chooses_contents(target.look.now);
-    if is_unproved && target.has_copied_state() && chooses {
+    if origin == Origin::Node && approval.typed.is_none() && target.has_copied_state() {
         let path = file.display().to_string();
         return Err(RescueError::PlanOfCopy { path }.into());
     }
+    origin::refuse_earlier_plan(&target, file, &bytes, approval.typed)?;
+    let plan = plan::parse(file, &bytes)?;
     if runs::is_applied(&target, &plan)? {
         if !context.global.quiet {
             stderr(&format!(

@@ -29,14 +29,19 @@ pub fn each<'a, T: Sync, R: Send, E: Send>(
         }
     };
     let threads = match (per_core, items.len()) {
-        (0, _) | (_, 0 | 1) => 1,
+        (0, _) | (_, 0 | 1) => 0,
         (_, most) => most.min(per_core * thread::available_parallelism().map_or(1, usize::from)),
     };
     let mut done = thread::scope(|scope| {
-        let others: Vec<_> = (1..threads)
+        let others: Vec<_> = (0..threads)
             .map_while(|_| thread::Builder::new().spawn_scoped(scope, worker).ok())
             .collect();
-        let mut done = worker();
+        // The caller does all or nothing, so that it always makes the same system calls. The sweeps of faults count them.
+        let mut done = if others.is_empty() {
+            worker()
+        } else {
+            Vec::new()
+        };
         for other in others {
             let theirs = other.join();
             done.extend(theirs.unwrap_or_else(|panic| std::panic::resume_unwind(panic)));

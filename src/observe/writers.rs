@@ -112,10 +112,10 @@ impl Writers<'_> {
     pub(super) fn may_have_planted(self, ca: &AuthorityState) -> bool {
         match ca.cert().filter(|_| ca.pairs() == Some(true)) {
             None => self.has_other(&ca.key_path),
-            // Everybody can put the CA's public key into a certificate, and a tenant can change his Secrets.
+            // Everybody can put the CA's public key into a certificate, a tenant can change his Secrets, and a node its copied files.
             Some(cert) => {
                 cert.self_issued()
-                    && (self.disk.has_secrets() || self.has_other(&ca.cert_path))
+                    && (!self.disk.is_live() || self.has_other(&ca.cert_path))
                     && !crypto::has_signed_ca(cert, cert)
             },
         }

@@ -71,6 +71,8 @@ pub enum CaError {
     /// A CA of the node is an intermediate CA, so the CA above it has to issue the new one.
     #[error("{} is an intermediate CA: the CA above it has to issue the new one", .0.display())]
     NoRoot(PathBuf),
+    #[error("{} has no valid signature of its own key, so somebody may have changed it", .0.display())]
+    Changed(PathBuf),
     #[error("{} {source}", path.display())]
     Cert { path: PathBuf, source: CertError },
     /// A certificate that must not be in a trust bundle.

@@ -120,9 +120,7 @@ pub enum RescueError {
     #[error("{path} is not a {} that this node made, or was changed since; nothing was changed", kind.noun())]
     Unknown { kind: Kind, path: String },
     /// The plan says what a CA signs, and the operator may have brought that CA's key.
-    #[error(
-        "{path} chooses what is signed, and only the copied files say that it is their plan; nothing was changed"
-    )]
+    #[error("only the copied files say that {path} is their plan; nothing was changed")]
     PlanOfCopy { path: String },
     /// A signature is required, but `<path>.sig` does not exist.
     #[error("{path} is not signed; nothing was changed")]

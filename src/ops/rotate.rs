@@ -43,6 +43,10 @@ pub fn begin_rotation(
         if !old.self_issued() {
             return Err(CaError::NoRoot(authority.cert_path.clone()));
         }
+        // The successor repeats its subject and extensions.
+        if !target.disk.is_live() && !crypto::has_signed_ca(old, old) {
+            return Err(CaError::Changed(authority.cert_path.clone()));
+        }
         files.extend(successor(authority, old, options, inventory.at)?);
     }
     let left = inventory

@@ -82,7 +82,7 @@ pub(super) fn recipe(
         );
     } else if authority.may_be_planted && authority.pairs() == Some(true) {
         return refuse(
-            "has no valid signature of its own key, and another account can change it",
+            "has no valid signature of its own key, and somebody else may have changed it",
             "copy it from another node as the owner of its directory, or restore a backup: rescue-kit backup list",
         );
     } else if !old.self_issued() {

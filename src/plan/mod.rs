@@ -211,36 +211,6 @@ impl Plan {
         self.phases.commit.is_empty() && self.phases.converge.is_empty()
     }
 
-    /// Whether the plan asks for other certificates than a `run` without flags would issue at `now`.
-    pub fn chooses_contents(&self, now: Utc) -> bool {
-        let Policy {
-            validity,
-            authority_validity,
-            key_algorithm,
-            sans,
-            templates,
-            renewal,
-            given,
-            rotation,
-            renew_before: _,
-            all: _,
-            reuse_keys: _,
-            only: _,
-            skip: _,
-            restart: _,
-            hold_controllers: _,
-            approve_serving: _,
-            approve_requests: _,
-            despite_peers: _,
-        } = &self.policy;
-        self.at > now
-            || validity.or(*authority_validity).is_some()
-            || key_algorithm.is_some()
-            || rotation.is_some()
-            || *renewal != Renewal::None
-            || !(sans.is_empty() && templates.is_empty() && given.is_empty())
-    }
-
     /// Describes a step: `replace /etc/kubernetes/pki/apiserver.crt`, `restart kube-apiserver`.
     pub fn describe(&self, id: StepId, way: Direction) -> Option<String> {
         if let Some(commit) = self.commit(id) {

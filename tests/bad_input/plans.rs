@@ -37,17 +37,16 @@ fn a_plan_changes_the_node_only_once() {
     let node = Node::real("p256", "expired");
     let path = saved(&node);
     let path = path.to_str().unwrap();
-    node.run(&["apply", path, "--yes"])
+    let apply = ["apply", path, "--yes", "--sha256", &digest_of(path)];
+    node.run(&apply)
         .exits(0)
         .prints("issued 1 certificates, replaced 1 places");
     let after = node.snapshot();
-    bounded(&node, &["apply", path, "--yes"])
-        .exits(0)
-        .prints("nothing to do");
+    bounded(&node, &apply).exits(0).prints("nothing to do");
     assert_same(&after, &node.snapshot());
     // After another run, the plan no longer fits.
     node.run(&["run", "--yes"]).exits(0);
-    bounded(&node, &["apply", path, "--yes"])
+    bounded(&node, &apply)
         .exits(5)
         .says("the plan was made from other files, another profile or another version of this tool")
         .says("hint: make a new plan: rescue-kit plan --out FILE");
@@ -64,10 +63,9 @@ fn a_plan_for_changed_files_is_refused() {
         let path = saved(&node);
         let bytes = [node.read(change), b"\n".to_vec()].concat();
         node.write(change, bytes);
-        refused(
+        refused_with_digest(
             &node,
-            &["apply", path.to_str().unwrap(), "--yes"],
-            5,
+            path.to_str().unwrap(),
             "the plan was made from other files",
         );
     }

@@ -1,6 +1,7 @@
 //! Plans and backups that somebody could have changed: the node knows those that it made; others need a digest or a signature.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use crate::harness::{Node, Ran, other, run};
@@ -46,38 +47,47 @@ fn signer(beside: &Path, name: &str) -> String {
 #[test]
 fn an_earlier_plan_in_the_place_of_the_last_one_is_refused() {
     let (node, plan) = planned();
-    let earlier = fs::read(&plan).unwrap();
+    let state = node.root.with_file_name("state");
+    let rescue_kit =
+        |words: &[&str]| node.run_with(words, &[("RESCUE_KIT_STATE_DIR", state.to_str().unwrap())]);
     let path = plan.to_str().unwrap();
-    node.run(&["plan", "--out", path]).exits(3);
+    rescue_kit(&[&["plan", "--out", path], &ONE[..]].concat()).exits(3);
+    let earlier = fs::read(&plan).unwrap();
+    rescue_kit(&["plan", "--out", path]).exits(3);
     let last = fs::read(&plan).unwrap();
     fs::write(&plan, earlier).unwrap();
     let before = node.snapshot();
-    node.run(&["apply", path, "--yes"])
+    rescue_kit(&["apply", path, "--yes"])
         .exits(5)
         .says("is an earlier plan than the last one of this node");
     assert_same(&before, &node.snapshot());
     let words = ["--check", "apply", path, "--sha256", &sum(&plan)];
-    node.run(&words).exits(0);
+    rescue_kit(&words).exits(0);
     fs::write(&plan, last).unwrap();
-    node.run(&["apply", path, "--yes"]).exits(0);
+    rescue_kit(&["apply", path, "--yes"]).exits(0);
 }
 
 #[test]
 fn an_earlier_plan_is_refused_also_if_the_last_one_could_not_be_recorded() {
     let (node, plan) = planned();
-    let earlier = fs::read(&plan).unwrap();
+    let state = node.root.with_file_name("state");
+    let rescue_kit =
+        |words: &[&str]| node.run_with(words, &[("RESCUE_KIT_STATE_DIR", state.to_str().unwrap())]);
     let path = plan.to_str().unwrap();
+    rescue_kit(&[&["plan", "--out", path], &ONE[..]].concat()).exits(3);
+    let earlier = fs::read(&plan).unwrap();
     // In the place of the temporary file, a directory makes the write fail like a full disk.
-    fs::create_dir(
-        node.root
-            .join("var/lib/rescue-kit/digests/.newest-plan.new"),
-    )
-    .unwrap();
-    node.run(&["plan", "--out", path])
+    let own = fs::read_dir(state.join("roots"))
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap();
+    fs::create_dir(own.path().join("digests/.newest-plan.new")).unwrap();
+    rescue_kit(&["plan", "--out", path])
         .exits(3)
         .says("cannot record the plan as its last one");
     fs::write(&plan, earlier).unwrap();
-    node.run(&["apply", path, "--yes"])
+    rescue_kit(&["apply", path, "--yes"])
         .exits(5)
         .says("is an earlier plan");
 }
@@ -133,39 +143,28 @@ fn an_edited_plan_is_applied_only_with_its_digest() {
 
 /// The tree can record any digest, and the operator may bring the key of a CA.
 #[test]
-fn a_copied_tree_does_not_vouch_for_a_plan_that_chooses_what_is_signed() {
-    let node = Node::real("p256", "expired");
-    let [plan, state] = ["plan.json", "state"].map(|name| node.root.with_file_name(name));
-    let (path, state) = (plan.to_str().unwrap(), state.to_str().unwrap());
+fn a_copied_tree_does_not_vouch_for_a_plan() {
+    let (node, plan) = planned();
+    let (path, before) = (plan.to_str().unwrap(), node.snapshot());
     let apply = ["apply", path, "--yes"];
-    let tomorrow = other("date", &["-ud", "+1 day", "+%FT%TZ"], Path::new("/")).stdout;
-    for choice in [
-        ["--now", tomorrow.trim()],
-        ["--validity", "700d"],
-        ["--san", "api.example.org"],
-    ] {
-        node.run(&[&["plan", "--out", path], &choice[..]].concat())
-            .exits(3);
-        let before = node.snapshot();
-        node.run(&apply)
+    node.run(&apply)
+        .exits(5)
+        .says("only the copied files say")
+        .says(&format!("rescue-kit apply {path} --sha256 DIGEST"));
+    // An absolute path is no place outside of the tree yet.
+    let (root, deep) = (
+        node.root.with_file_name("current"),
+        node.root.with_file_name("deep"),
+    );
+    symlink(&node.root, &root).unwrap();
+    symlink(node.path("/var/lib"), &deep).unwrap();
+    for state in [root.join("var/lib/rescue-kit"), deep.join("rescue-kit")] {
+        node.run(&[&apply[..], &["--state-dir", state.to_str().unwrap()]].concat())
             .exits(5)
-            .says("only the copied files say that it is their plan")
-            .says(&format!("rescue-kit apply {path} --sha256 DIGEST"));
-        assert_same(&before, &node.snapshot());
+            .says("only the copied files say");
     }
-    node.run(&[&apply[..], &["--check", "--sha256", &sum(&plan)]].concat())
-        .exits(0);
-    node.run(&[
-        "--state-dir",
-        state,
-        "plan",
-        "--out",
-        path,
-        "--validity",
-        "700d",
-    ])
-    .exits(3);
-    node.run(&[&apply[..], &["--state-dir", state]].concat())
+    assert_same(&before, &node.snapshot());
+    node.run(&[&apply[..], &["--sha256", &sum(&plan)]].concat())
         .exits(0);
 }
 

@@ -3,7 +3,7 @@
 use std::io::pipe;
 use std::process::{Command, Stdio};
 
-use crate::harness::{BINARY, Node, other};
+use crate::harness::{BINARY, Node, digest_of, other};
 use crate::means::{ONE, assert_same, runs};
 use crate::pty::{CONSOLE, Key, Terminal};
 
@@ -20,7 +20,7 @@ fn asking(node: &Node) -> Vec<Vec<String>> {
     let lines = [
         "run".to_owned(),
         "run --no-input".to_owned(),
-        format!("apply {plan}"),
+        format!("apply {plan} --sha256 {}", digest_of(plan)),
         "rollback".to_owned(),
         format!("rollback {run}"),
         format!("resume {run}"),

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::harness::{Node, other};
+use crate::harness::{Node, digest_of, other};
 use crate::means::{ONE, assert_judged, assert_same, runs};
 
 /// One `--now` for all commands of a test, so that their plans have the same dates.
@@ -193,8 +193,10 @@ fn a_saved_plan_does_what_a_run_does() {
     let path = path.to_str().unwrap();
     let now = now();
     one.run(&["--now", &now, "plan", "--out", path]).exits(3);
-    one.run(&["apply", path, "--check"]).exits(0);
-    let applied = one.json(&["apply", path, "--yes"]);
+    let digest = digest_of(path);
+    one.run(&["apply", path, "--check", "--sha256", &digest])
+        .exits(0);
+    let applied = one.json(&["apply", path, "--yes", "--sha256", &digest]);
     let ran = two.json(&["--now", &now, "run", "--yes"]);
     assert_eq!(applied["steps"], ran["steps"]);
     assert_eq!(applied["changed"], true);

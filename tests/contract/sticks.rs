@@ -405,6 +405,27 @@ fn no_folder_hides_what_was_signed_in_the_others_or_keeps_it_from_being_signed()
     with_stick("ext4", script);
 }
 
+/// The signature says that the backup is genuine, not that the tree is that node's.
+#[test]
+fn a_copied_tree_gets_no_keys_from_a_signed_backup_of_another_node() {
+    let script = r#"for name in identity second; do ssh-keygen -q -t ed25519 -N '' -f $name; done; echo "second $(cat second.pub)" >signers
+        rk --state-dir "$PWD/own" backup create --to stick --encrypt-to identity.pub; ssh-keygen -q -Y sign -n rescue-kit-backup -f second stick/*.age
+        rm "$pki/ca.key"; set -- backup restore stick/*.age --identity identity --allowed-signers signers --yes
+        refused 'only the copied files say' --state-dir "$PWD/other" "$@"; [ ! -e "$pki/ca.key" ]
+        rk --state-dir "$PWD/own" "$@"; [ -e "$pki/ca.key" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_copied_tree_does_not_choose_the_certificate_of_a_ca() {
+    let script = r#"openssl x509 -in "$pki/ca.crt" -noout -pubkey >public; openssl ecparam -name prime256v1 -genkey -out other
+        printf 'basicConstraints=critical,CA:true\nkeyUsage=keyCertSign\nnameConstraints=excluded;DNS:cp2\n' >extensions
+        openssl x509 -new -force_pubkey public -key other -subj /CN=kubernetes -days 5 -extfile extensions -out "$pki/ca.crt"
+        refused 'no valid signature of its own key' ca renew ca --yes
+        refused 'no valid signature of its own key' ca rotate begin --out new --yes"#;
+    with_stick("ext4", script);
+}
+
 #[test]
 fn the_operators_key_signs_no_earlier_run_of_a_copied_tree() {
     let script = r"ssh-keygen -q -t ed25519 -N '' -f key; rk run --all --yes --sign-key key
@@ -923,7 +944,7 @@ fn the_name_of_a_file_becomes_no_flag() {
         for vanished in --backup-to=.json --root=.json --state-dir=.json; do
             rk apply $vanished plan.json --yes 2>&1 | tr -s ' \n' ' ' | grep 'can turn other names into flags'
         done
-        rk plan --all --out ./plan.json || [ $? = 3 ]; rk apply ./plan.json --yes --ticket 'CHG-1: a, b, c'
+        rk plan --all --out ./plan.json || [ $? = 3 ]; rk apply ./plan.json --yes --sha256 $(sha256sum <plan.json | cut -c-64) --ticket 'CHG-1: a, b, c'
         rk csr generate --all --only apiserver --out cp1 >said; grep 'csr sign ./cp1' said";
     with_stick("ext4", script);
 }

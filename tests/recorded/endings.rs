@@ -56,9 +56,7 @@ fn reached_by(error: &RescueError) -> Option<&'static str> {
         RescueError::Stale(_) => "a_plan_changes_the_node_only_once",
         RescueError::OtherBackup(_) => "an_older_backup_under_a_newer_name_is_refused",
         RescueError::OtherDigest { .. } => "a_typed_digest_means_one_backup",
-        RescueError::PlanOfCopy { .. } => {
-            "a_copied_tree_does_not_vouch_for_a_plan_that_chooses_what_is_signed"
-        },
+        RescueError::PlanOfCopy { .. } => "a_copied_tree_does_not_vouch_for_a_plan",
         RescueError::Pruned { .. } => "a_pruned_run_is_not_begun_to_be_undone",
         RescueError::Stopped { .. } => "every_signal_stops_a_run_before_its_first_change",
         RescueError::Store(_) => "a_read_only_directory_is_refused_before_any_change",

@@ -46,8 +46,8 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
     let root = absolute(&global.root);
     let live = root == Path::new("/");
     // The links of a copied tree must not lead to the state of this machine.
-    let inside = global.state_dir.strip_prefix(&root).ok().filter(|_| !live);
-    let state_dir = inside.unwrap_or(&global.state_dir);
+    let inside = (!live).then(|| below(&root, &global.state_dir)).flatten();
+    let state_dir = inside.as_deref().unwrap_or(&global.state_dir);
     if let Some(stated) = stated
         && live
         && stated.since(system).abs() > 300
@@ -73,6 +73,22 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
         system,
         stated,
         state_dir: state_dir.to_path_buf(),
+    })
+}
+
+/// The part of an absolute path below `root`, however both are spelled. Follows no link below `root`.
+fn below(root: &Path, path: &Path) -> Option<PathBuf> {
+    let identity = |path: &Path| path.metadata().ok().map(|meta| (meta.dev(), meta.ino()));
+    let root = identity(root).filter(|_| path.is_absolute())?;
+    let beginnings: Vec<&Path> = path.ancestors().collect();
+    beginnings.into_iter().rev().find_map(|beginning| {
+        let real = beginning.canonicalize().ok()?;
+        let top = real.ancestors().find(|top| identity(top) == Some(root))?;
+        let parts = [
+            real.strip_prefix(top).ok()?,
+            path.strip_prefix(beginning).ok()?,
+        ];
+        Some(parts.into_iter().flat_map(Path::components).collect())
     })
 }
 

@@ -44,7 +44,7 @@ pub(super) const COMMANDS: [Command; 35] = [
                 .types("plan --only scheduler.conf,etcd-server --out @/beside/plan.json")
                 .exits(3);
         },
-        line: "apply @/beside/plan.json",
+        line: "apply @/beside/plan.json --sha256 DIGEST",
         undo: ROLLBACK,
     },
     Command {

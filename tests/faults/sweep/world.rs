@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use crate::harness::{BINARY, DYNAMIC, Node, Ran, other};
+use crate::harness::{BINARY, DYNAMIC, Node, Ran, digest_of, other};
 
 /// The state directory below [`World::path`].
 const STATE: &str = "root/var/lib/rescue-kit";
@@ -73,6 +73,12 @@ impl World {
         let line = line.replace('@', self.0.root.to_str().unwrap());
         let line = if line.contains("RUN") {
             line.replace("RUN", &self.newest_run().unwrap())
+        } else {
+            line
+        };
+        let line = if line.contains("DIGEST") {
+            let plan = self.path("beside/plan.json");
+            line.replace("DIGEST", &digest_of(plan.to_str().unwrap()))
         } else {
             line
         };
