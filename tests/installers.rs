@@ -185,6 +185,22 @@ fn the_directory_of_k3s_adds_no_line_to_the_instructions() {
 }
 
 #[test]
+fn a_changed_root_of_a_copied_k3s_is_not_renewed() {
+    let node = made("k3s");
+    let forge = "openssl x509 -in client-ca.crt -outform der | sed 's/client-ca/client-cb/g' >der; openssl x509 -inform der -in der >client-ca.crt";
+    other(
+        "sh",
+        &["-ec", forge],
+        &node.path("/var/lib/rancher/k3s/server/tls"),
+    )
+    .exits(0);
+    let out = text(&node.root.with_file_name("new"));
+    node.run(&["ca", "stage", "--out", &out])
+        .exits(5)
+        .says("no valid signature of its own key");
+}
+
+#[test]
 fn k3s_renews_its_certificates_itself_and_takes_cas_from_a_directory() {
     let node = made("k3s");
     let said = node.json(&["inspect"]);

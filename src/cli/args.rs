@@ -417,7 +417,7 @@ pub enum KeyChoice {
 // What speaks for a file that this node did not make.
 #[derive(Args, Clone, Debug, Default)]
 pub struct ApprovalArgs {
-    /// Digest of the file, as printed when it was made; not needed for a file that this node made
+    /// Digest of the file, as printed when it was made; not needed for a file that the running node made
     #[arg(long, value_name = "DIGEST", value_parser = digest, env = "RESCUE_KIT_SHA256")]
     pub sha256: Option<Digest>,
     /// Refuse the file unless one of these people signed it (see ssh-keygen(1)): a plan with `ssh-keygen -Y sign -n rescue-kit`, a

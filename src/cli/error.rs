@@ -207,9 +207,10 @@ impl EndsProgram for CaError {
                     "correct the cause, then repeat the command: it writes the others",
                 );
             },
-            Self::Changed(_) | Self::Unreadable(_) => {
-                "restore it from a backup, or leave it out: name the others"
+            Self::Changed(_) => {
+                "compare it with another node's; if it is the same, run the command on a node itself"
             },
+            Self::Unreadable(_) => "restore it from a backup, or leave it out: name the others",
             Self::NoRoot(_) => {
                 "issue it there, then on every node: rescue-kit ca rotate trust --from DIR"
             },

@@ -88,6 +88,22 @@ pub enum CaError {
     Store(#[from] StoreError),
 }
 
+/// Refuses a certificate whose subject and extensions a new root must not repeat. A copied tree can put any around a public key.
+pub(super) fn require_root(
+    target: &Target,
+    authority: &AuthorityState,
+    cert: &Cert,
+) -> Result<(), CaError> {
+    let path = authority.cert_path.clone();
+    if !cert.self_issued() {
+        Err(CaError::NoRoot(path))
+    } else if target.disk.is_live() || crypto::has_signed_ca(cert, cert) {
+        Ok(())
+    } else {
+        Err(CaError::Changed(path))
+    }
+}
+
 /// Writes each CA certificate of the node to `DIR/ID.crt`, for `--ca-from` on other nodes. Writes no keys.
 pub fn export_authorities(target: &Target, out: &Path) -> Result<Vec<Made>, CaError> {
     let inventory = target.observe(false, Depth::Files)?;

@@ -40,13 +40,7 @@ pub fn begin_rotation(
         let old = authority
             .cert()
             .ok_or_else(|| CaError::Unreadable(authority.cert_path.clone()))?;
-        if !old.self_issued() {
-            return Err(CaError::NoRoot(authority.cert_path.clone()));
-        }
-        // The successor repeats its subject and extensions.
-        if !target.disk.is_live() && !crypto::has_signed_ca(old, old) {
-            return Err(CaError::Changed(authority.cert_path.clone()));
-        }
+        ca::require_root(target, authority, old)?;
         files.extend(successor(authority, old, options, inventory.at)?);
     }
     let left = inventory

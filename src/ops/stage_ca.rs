@@ -16,7 +16,7 @@ use crate::node::inventory::AuthorityState;
 use crate::node::location::{Blob, Kind, Observed, Place};
 use crate::node::profile::source;
 use crate::observe::Depth;
-use crate::ops::ca::{CaError, Made, NewFile, write_all};
+use crate::ops::ca::{CaError, Made, NewFile, require_root, write_all};
 use crate::ops::target::Target;
 use crate::pki::cert::Cert;
 use crate::pki::chain;
@@ -174,9 +174,7 @@ fn renew(
 ) -> Result<(), CaError> {
     let old = chain_of(authority)?;
     let first = &old[0];
-    if !first.self_issued() {
-        return Err(CaError::NoRoot(authority.cert_path.clone()));
-    }
+    require_root(target, authority, first)?;
     let pem = read(&target.disk, &authority.key_path)?;
     let private = private_key(&authority.key_path, &pem)?;
     let signer = Authority::load(first.clone(), Vec::new(), &private)?;

@@ -603,13 +603,15 @@ fn meta_plan(
     let is_new_ca_key = parts
         .iter()
         .any(|(_, source)| matches!(source, Source::Carried(_)));
-    // A kubeconfig without a key may be open to others.
-    let is_first_key = parts
-        .iter()
-        .any(|(slot, _)| matches!(slot, Slot::ClientKey | Slot::Pem))
-        && inventory
-            .credential(credential)
-            .is_some_and(|old| old.key.present().is_none());
+    // A file without a key may be open to others. The group of a damaged key file may be that of its component.
+    let is_open = |slot: &Slot, mode: u32| match slot {
+        Slot::ClientKey | Slot::Pem => mode & 0o044 != 0,
+        Slot::Key => mode & 0o004 != 0,
+        _ => false,
+    };
+    let is_first_key = inventory
+        .credential(credential)
+        .is_some_and(|old| old.key.present().is_none());
     let is_unproved_key = parts
         .iter()
         .any(|(slot, _)| matches!(slot, Slot::Key | Slot::Pem))
@@ -618,7 +620,9 @@ fn meta_plan(
             .is_some_and(|old| old.key_may_be_planted);
     match expect {
         _ if is_unproved_key => MetaPlan::Create { mode, owner },
-        Observed::Present(old) if is_first_key && old.meta.mode & 0o044 != 0 => {
+        Observed::Present(old)
+            if is_first_key && parts.iter().any(|(slot, _)| is_open(slot, old.meta.mode)) =>
+        {
             MetaPlan::Create { mode, owner }
         },
         Observed::Present(old) if is_new_ca_key && !may_sign(old.meta.uid, inventory) => {

@@ -439,21 +439,21 @@ fn refuse_choice_of_others(
         None if !would_give_kubeconfig_to_root(credential, inventory) => return Ok(()),
         None => (
             "needs a new key, but another account may have written that file, and its content does not show that it had the former key".to_owned(),
-            "check what that file says, and replace it by a copy that only root can change, also by its directories",
+            "replace that file by a copy that only root can change, also by its directories, and check what the copy says",
         ),
         Some(Chosen::Link(file)) => (
             format!(
                 "shares its certificate with another credential, and another account can change {}",
                 named(file)
             ),
-            "give each a file of its own, or let only root change these files and their directories",
+            "give each a file of its own, or replace these files by copies that only root can change, also by their directories",
         ),
         Some(Chosen::Configuration(file)) => (
             format!(
                 "would get names, a subject or a CA from {}, which another account can change",
                 quoted_path(file)
             ),
-            "let only root change that file and its directories, keep it readable for its component, and check what it says",
+            "replace that file by a copy that only root can change, also by its directories, keep it readable for its component, and check what it says",
         ),
         Some(Chosen::Subject(file)) => (
             format!(

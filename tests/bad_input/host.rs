@@ -520,7 +520,7 @@ fn a_kubeconfig_that_another_account_wrote_does_not_become_roots() {
         shell(&format!("{HOOK}{attack}"));
         node.run(&["run", "--yes"])
             .exits(5)
-            .says("replace it by a copy that only root can change");
+            .says("replace that file by a copy that only root can change");
         shell("install -m 600 $file copy; mv copy $file");
         node.run(&["run", "--yes"]).exits(0);
         assert_eq!(shell("stat -c '%u %a' $file").stdout, "0 600\n");

@@ -417,12 +417,27 @@ fn a_copied_tree_gets_no_keys_from_a_signed_backup_of_another_node() {
 }
 
 #[test]
-fn a_copied_tree_does_not_choose_the_certificate_of_a_ca() {
+fn a_forged_root_in_a_copied_tree_is_neither_renewed_nor_repeated() {
     let script = r#"openssl x509 -in "$pki/ca.crt" -noout -pubkey >public; openssl ecparam -name prime256v1 -genkey -out other
         printf 'basicConstraints=critical,CA:true\nkeyUsage=keyCertSign\nnameConstraints=excluded;DNS:cp2\n' >extensions
         openssl x509 -new -force_pubkey public -key other -subj /CN=kubernetes -days 5 -extfile extensions -out "$pki/ca.crt"
         refused 'no valid signature of its own key' ca renew ca --yes
         refused 'no valid signature of its own key' ca rotate begin --out new --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_runbook_locks_out_an_owner_who_has_the_file_open() {
+    let script = r#"file=$pki/../scheduler.conf; cp "$file" before; chown 1500 "$file"; chmod 666 "$file"; exec 4>>"$file"
+        rk explain RK0303 | sed -n '/^Mend/,$s/^  \$ //p' | sed "s,FILE,$file," | sh -e
+        echo 'client-key: /etc/shadow' >&4; cmp before "$file"; [ "$(stat -c %u:%a "$file")" = 0:644 ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_file_that_gets_its_first_key_is_closed_to_others() {
+    let script = r#"echo Welcome >"$pki/apiserver.key"; chmod 644 "$pki/apiserver.key"; rk run --yes
+        grep -q PRIVATE "$pki/apiserver.key"; [ "$(stat -c %a "$pki/apiserver.key")" = 600 ]"#;
     with_stick("ext4", script);
 }
 

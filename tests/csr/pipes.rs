@@ -200,6 +200,7 @@ fn an_interrupted_pipe_is_refused() {
     for (input, sentence) in [
         ("", "is empty, so the command before it failed"),
         (&text[..text.len() / 2], "stdin is not JSON, or incomplete"),
+        (&" ".repeat((1 << 20) + 1), "stdin is larger than 1 MiB"),
     ] {
         sign(input, &words).exits(5).says(sentence);
         install(&node, input, &[]).exits(5).says(sentence);

@@ -76,10 +76,12 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
     })
 }
 
-/// The part of an absolute path below `root`, however both are spelled. Follows no link below `root`.
+/// The part of an absolute path below `root`, also if links or `..` lead there. Once inside, it follows no link.
 fn below(root: &Path, path: &Path) -> Option<PathBuf> {
     let identity = |path: &Path| path.metadata().ok().map(|meta| (meta.dev(), meta.ino()));
-    let root = identity(root).filter(|_| path.is_absolute())?;
+    // A second mount of this machine is no copy.
+    let root = identity(root)
+        .filter(|root| path.is_absolute() && identity(Path::new("/")) != Some(*root))?;
     let beginnings: Vec<&Path> = path.ancestors().collect();
     beginnings.into_iter().rev().find_map(|beginning| {
         let real = beginning.canonicalize().ok()?;

@@ -95,8 +95,14 @@ pub(super) fn certificates() -> Result<Files, Failure> {
 
 fn read(limit: u64) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
-    let read = io::stdin().take(limit).read_to_end(&mut bytes);
+    let read = io::stdin().take(limit + 1).read_to_end(&mut bytes);
     read.map_err(|error| Failure::unreadable("-".as_ref(), &error))?;
+    if bytes.len() as u64 > limit {
+        let text = format!("stdin is larger than {} MiB", limit >> 20);
+        let hint =
+            "the text of a node has some kilobytes: find out which one is larger, and who made it";
+        return Err(Failure::new(Exit::Refused, text, hint));
+    }
     Ok(bytes)
 }
 

@@ -591,7 +591,7 @@ fn credential_findings(
             _ if credential.external => match signer {
                 // Only a flag names it, and its files do not show that it may be renewed.
                 Some(ca) if !ca.is_elsewhere() && profile.credential.get(&credential.id).is_some_and(|rule| rule.signer.is_empty()) => {
-                    "check that it is the right one and has its key, and let only root change its files; then: rescue-kit run".into()
+                    "replace its files by copies that only root can change, and check that it is the right one and has its key; then: rescue-kit run".into()
                 },
                 Some(_) => "request a new one from the CA that issued it".into(),
                 None => format!(
@@ -736,7 +736,7 @@ pub fn changeable(inventory: &Inventory) -> Vec<Finding> {
         let text = format!(
             "another account can change {value}, and so choose the files that are replaced, such as {why}"
         );
-        let remedy = "let only root change it and its directories, keep it readable for its component, and check the paths in it";
+        let remedy = "replace it by a copy that only root can change, also by its directories, keep that readable for its component, and check the paths in it";
         finding(
             Code::ForeignOwner,
             Severity::Critical,

@@ -487,7 +487,7 @@ impl OnNode<'_> {
                 leaf.path().display()
             );
             let hint = if leaf.external {
-                "replace it by hand; or check it, let only root change its files, and repeat the phase sign"
+                "replace it by hand; or replace its files by copies that only root can change, check it, and repeat the phase sign"
             } else {
                 "issue it anew: rescue-kit ca rotate sign --from DIR, or rescue-kit csr generate --all --out DIR"
             };
