@@ -124,11 +124,12 @@ impl RunDir {
         if written.is_err() {
             // Without the list, the next call removes what is left here.
             stage.remove_file(LIST)?;
-            stage.remove_file(DRAFT)?;
-            moved.iter().try_for_each(|name| self.remove_file(name))?;
-            let mut names = files.iter().map(|(name, _)| name);
-            names.try_for_each(|name| stage.remove_file(name))?;
-            self.remove_empty(STAGE)?;
+            // A disk that cannot sync may still delete, and no key should stay: try all.
+            let mut removed = vec![stage.remove_file(DRAFT)];
+            removed.extend(moved.iter().map(|name| self.remove_file(name)));
+            removed.extend(files.iter().map(|(name, _)| stage.remove_file(name)));
+            removed.push(self.remove_empty(STAGE));
+            removed.into_iter().collect::<Result<(), _>>()?;
         }
         written
     }
