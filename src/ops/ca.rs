@@ -88,7 +88,8 @@ pub enum CaError {
     Store(#[from] StoreError),
 }
 
-/// Refuses a certificate whose subject and extensions a new root must not repeat. A copied tree can put any around a public key.
+/// Refuses a certificate whose subject and extensions a new root must not repeat. Whoever had the copied files can have put the
+/// CA's public key into a certificate of his own.
 pub(super) fn require_root(
     target: &Target,
     authority: &AuthorityState,

@@ -609,7 +609,7 @@ fn meta_plan(
         Slot::Key => mode & 0o004 != 0,
         _ => false,
     };
-    let is_first_key = inventory
+    let has_no_key = inventory
         .credential(credential)
         .is_some_and(|old| old.key.present().is_none());
     let is_unproved_key = parts
@@ -621,7 +621,7 @@ fn meta_plan(
     match expect {
         _ if is_unproved_key => MetaPlan::Create { mode, owner },
         Observed::Present(old)
-            if is_first_key && parts.iter().any(|(slot, _)| is_open(slot, old.meta.mode)) =>
+            if has_no_key && parts.iter().any(|(slot, _)| is_open(slot, old.meta.mode)) =>
         {
             MetaPlan::Create { mode, owner }
         },

@@ -57,7 +57,7 @@ impl Restarts {
         }
     }
 
-    /// No restarts, because of what a component `fails` to do without a broken credential.
+    /// No restarts, because the plan leaves out a broken credential that a component needs. `fails` says how: "cannot work".
     fn without(broken: &str, consumer: &Consumer, fails: &str) -> Self {
         let waits = Remaining {
             consumer: consumer.id.clone(),
