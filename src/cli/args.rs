@@ -433,7 +433,7 @@ pub struct Keeping {
     pub backup_to: Option<PathBuf>,
     #[command(flatten)]
     pub copies: CopyArgs,
-    /// Ed25519 key that signs the audit, in OpenSSH or PKCS#8 format [default: a new key, which is not stored]
+    /// Ed25519 key that signs the audit, in OpenSSH or PKCS#8 format; signs no earlier run that is kept below --root [default: a new key, which is not stored]
     #[arg(long, value_name = "FILE", env = "RESCUE_KIT_SIGN_KEY")]
     pub sign_key: Option<PathBuf>,
 }
@@ -817,7 +817,7 @@ pub enum Audit {
     Pack {
         /// Name of the run [default: the newest]
         run: Option<String>,
-        /// Ed25519 key that signs the audit
+        /// Ed25519 key that signs the audit; refused if the runs are kept below --root
         #[arg(long, value_name = "FILE", env = "RESCUE_KIT_SIGN_KEY")]
         sign_key: Option<PathBuf>,
     },
@@ -940,7 +940,7 @@ pub struct BreakGlassArgs {
     pub revoke: Option<String>,
     #[command(flatten)]
     pub calendar: Calendar,
-    /// Ed25519 key that signs the audit, in OpenSSH or PKCS#8 format [default: a new key, which is not stored]
+    /// Ed25519 key that signs the audit, in OpenSSH or PKCS#8 format; signs no earlier run that is kept below --root [default: a new key, which is not stored]
     #[arg(long, value_name = "FILE", env = "RESCUE_KIT_SIGN_KEY")]
     pub sign_key: Option<PathBuf>,
 }

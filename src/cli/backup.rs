@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use crate::apply::backup::{Backup, Manifest};
+use crate::apply::backup::Backup;
 use crate::apply::run_dir;
 use crate::cli::args::{ApprovalArgs, BackupCommand, CopyArgs, Keeping};
 use crate::cli::config;
@@ -21,7 +21,7 @@ use crate::host::fs::absolute;
 use crate::observe::Depth;
 use crate::ops::copies;
 use crate::ops::failure::RescueError;
-use crate::ops::origin::{self, Approval, Kind, Origin};
+use crate::ops::origin::{self, Kind, Origin};
 use crate::ops::rescue;
 use crate::ops::restore;
 use crate::ops::target::Target;
@@ -241,14 +241,18 @@ fn accepted(
             "is not the last copy or backup that this node wrote with `--backup-to` or `backup create`",
         ));
     }
-    let plain = secret::decrypted(context, archive, bytes.clone(), identity, passphrase_file)?;
+    let has_keys = is_encrypted(&bytes);
+    let plain = secret::decrypted(context, archive, bytes, identity, passphrase_file)?;
     let backup = Backup::unpack(&plain).map_err(RescueError::Backup)?;
     if approval.typed.is_none() && restore::is_renamed(target, archive, digest)? {
         let at = backup.manifest.at;
         let what = format!("has the name of another backup, and was made at {at}");
         return Err(needs_digest(archive, &what));
     }
-    refuse_keys_of_other_node(target, (archive, &bytes), &backup, &approval)?;
+    if has_keys {
+        let file = (archive, &backup.manifest);
+        origin::refuse_keys_for_copy(target, file, &approval, || is_own(digest))?;
+    }
     Ok((backup, origin))
 }
 
@@ -268,34 +272,6 @@ fn refuse_unsafe_copy(directory: &Path) -> Result<(), Failure> {
         )),
         None => Ok(()),
     }
-}
-
-/// A copied tree can claim that it made the encrypted backup of another node, and would get the keys in it. Only a state directory
-/// outside of it knows whether it did: a signature does not say which tree is meant.
-fn refuse_keys_of_other_node(
-    target: &Target,
-    (archive, bytes): (&Path, &[u8]),
-    backup: &Backup,
-    approval: &Approval,
-) -> Result<(), Failure> {
-    let Manifest { node, profile, .. } = &backup.manifest;
-    let is_meant = approval.typed.is_some() && *profile == target.profile.name;
-    let is_copy = !target.disk.is_live() && !target.disk.is_in_cluster();
-    if !is_copy || !is_encrypted(bytes) || is_meant {
-        return Ok(());
-    }
-    if !target.has_copied_state() && restore::is_own(target, Digest::of(bytes))? {
-        return Ok(());
-    }
-    let name = node.name.as_ref();
-    let node = name.map_or_else(|| "a node".to_owned(), |name| word(&name.value));
-    let text = format!(
-        "{} has the keys of {node} ({}), and only the copied files say that they are that node's",
-        archive.display(),
-        word(profile)
-    );
-    let hint = "if you know that they are, type its layout and the digest of its backup: --profile LAYOUT --sha256 DIGEST";
-    Err(Failure::new(Exit::Refused, text, hint))
 }
 
 /// Refuses to undo a rotation with a backup that somebody could have exchanged for an older one.

@@ -364,6 +364,9 @@ impl EndsProgram for RescueError {
                 kind.command(),
                 quoted(path)
             )),
+            Self::KeysForCopy { .. } => Ending::refused(
+                "if you know that they are, type its layout and the digest of its backup: --profile LAYOUT --sha256 DIGEST",
+            ),
             Self::PlanOfCopy { path } => Ending::refused(format!(
                 "type the digest that was printed when it was made: rescue-kit apply {} --sha256 DIGEST",
                 quoted(path)

@@ -85,7 +85,8 @@ mod tests {
                 let line = line.split_once("  ").map_or(line, |(typed, _)| typed);
                 let bare = line.replace(" --root /mnt/disk", "");
                 assert!(bare.starts_with(name.as_str()), "{name}: {line}");
-                if let Err(error) = Arguments::try_parse_from(words(line)) {
+                let line = line.replace("DIGEST", &"0".repeat(64));
+                if let Err(error) = Arguments::try_parse_from(words(&line)) {
                     panic!("{line}: {error}");
                 }
             }

@@ -181,10 +181,7 @@ pub(super) fn apply(
     // First, because a forged plan could choose the words and the hints of every other refusal.
     let is_own = |digest| Ok(origin::is_recorded(&target, digest)?);
     let origin = origin::accept((Kind::Plan, file), &bytes, &approval, is_own)?;
-    if origin == Origin::Node && approval.typed.is_none() && target.has_copied_state() {
-        let path = file.display().to_string();
-        return Err(RescueError::PlanOfCopy { path }.into());
-    }
+    origin::refuse_plan_of_copy(&target, file, &approval)?;
     origin::refuse_earlier_plan(&target, file, &bytes, approval.typed)?;
     let plan = plan::parse(file, &bytes)?;
     if runs::is_applied(&target, &plan)? {

@@ -119,6 +119,15 @@ pub enum RescueError {
     /// This node did not make the plan or backup, so its content may come from anybody.
     #[error("{path} is not a {} that this node made, or was changed since; nothing was changed", kind.noun())]
     Unknown { kind: Kind, path: String },
+    /// The backup is encrypted, and the copied tree can claim to be any node.
+    #[error(
+        "{path} has the keys of {node} ({profile}), and only the copied files say that they are that node's; nothing was changed"
+    )]
+    KeysForCopy {
+        path: String,
+        node: String,
+        profile: String,
+    },
     /// The plan says what a CA signs, and the operator may have brought that CA's key.
     #[error("only the copied files say that {path} is their plan; nothing was changed")]
     PlanOfCopy { path: String },

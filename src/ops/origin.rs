@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::apply::backup::Manifest;
 use crate::diagnose::defect::{self, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::host::fs::StoreError;
@@ -14,6 +15,7 @@ use crate::pki::cert::Cert;
 use crate::pki::crypto;
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::NAMESPACE;
+use crate::pki::name::word;
 use crate::plan::{Given, Policy, Renewal};
 
 /// What the operator shows for a file.
@@ -159,6 +161,40 @@ pub fn refuse_earlier_plan(
         "{} is an earlier plan than the last one of this node",
         path.display()
     )))
+}
+
+/// Refuses a plan for which only the records in a copied tree speak.
+pub fn refuse_plan_of_copy(
+    target: &Target,
+    path: &Path,
+    approval: &Approval,
+) -> Result<(), RescueError> {
+    if approval.typed.is_some() || approval.signed.is_some() || !target.has_copied_state() {
+        return Ok(());
+    }
+    let path = path.display().to_string();
+    Err(RescueError::PlanOfCopy { path })
+}
+
+/// Refuses to give a copied tree the keys in an encrypted backup, which can be that of another node. Only a state directory outside of
+/// the tree knows whether the tree made it (`is_own`): a signature does not say which tree is meant.
+pub fn refuse_keys_for_copy(
+    target: &Target,
+    (path, backup): (&Path, &Manifest),
+    approval: &Approval,
+    is_own: impl FnOnce() -> Result<bool, RescueError>,
+) -> Result<(), RescueError> {
+    let is_copy = !target.disk.is_live() && !target.disk.is_in_cluster();
+    let is_meant = approval.typed.is_some() && backup.profile == target.profile.name;
+    if !is_copy || is_meant || !target.has_copied_state() && is_own()? {
+        return Ok(());
+    }
+    let name = backup.node.name.as_ref();
+    Err(RescueError::KeysForCopy {
+        path: path.display().to_string(),
+        node: name.map_or_else(|| "a node".to_owned(), |name| word(&name.value)),
+        profile: word(&backup.profile),
+    })
 }
 
 /// Whether [`record`] recorded the digest.

@@ -396,6 +396,7 @@ fn no_folder_hides_what_was_signed_in_the_others_or_keeps_it_from_being_signed()
         set -- csr sign all --many --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
         status=0; rk "$@" 2>said || status=$?
         [ $status = 7 ]; [ -e all/z/apiserver.crt ]; grep -q '^z/apiserver  *signed until' said; grep -q '^a/apiserver  *signed, but' said
+        mkdir some; cp -r all/a some/cp1; rk csr sign some --node cp1,absent --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" 2>said || [ $? = 7 ]; grep -q '^absent/manifest.json  *is refused' said
         rmdir all/*/.apiserver.crt.new; rm all/b/apiserver.csr
         refused 'a/apiserver signed until .* kubernetes.default.svc' "$@" --output json
         # Without these capabilities, root cannot open a folder of mode 0.
@@ -435,6 +436,15 @@ fn the_runbook_locks_out_an_owner_who_has_the_file_open() {
 }
 
 #[test]
+fn the_runbook_locks_out_a_writer_who_has_the_file_open_and_keeps_its_link() {
+    let script = r#"file=root/var/lib/kubelet/pki/kubelet-client-current.pem; ln -sf "$(basename "$(readlink $file)")" $file
+        cp "$file" before; chmod 622 "$file"; exec 4>>"$file"
+        rk explain RK0302 | sed -n '/^Mend/,$s/^  \$ //p' | sed "s,FILE,$file," | sh -e
+        echo added >&4; cmp before "$file"; [ -L "$file" ]; [ "$(stat -L -c %a "$file")" = 600 ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
 fn a_file_that_gets_its_first_key_is_closed_to_others() {
     let script = r#"echo Welcome >"$pki/apiserver.key"; chmod 644 "$pki/apiserver.key"; rk run --yes
         grep -q PRIVATE "$pki/apiserver.key"; [ "$(stat -c %a "$pki/apiserver.key")" = 600 ]"#;
@@ -444,7 +454,9 @@ fn a_file_that_gets_its_first_key_is_closed_to_others() {
 #[test]
 fn the_operators_key_signs_no_earlier_run_of_a_copied_tree() {
     let script = r"ssh-keygen -q -t ed25519 -N '' -f key; rk run --all --yes --sign-key key
-        for command in 'audit pack' 'rollback --yes'; do refused 'would sign what the copied files' $command --sign-key key; done
+        for command in 'audit pack' 'rollback --yes' 'kubeconfig break-glass --revoke 20260101T000000Z-000000 --yes'; do
+            refused 'would sign what the copied files' $command --sign-key key
+        done
         rk rollback --yes; RESCUE_KIT_FAIL=act:c03:forward=abort rk run --all --yes || true
         refused 'would sign what the copied files' resume --yes --sign-key key; rk resume --yes
         export RESCUE_KIT_STATE_DIR=$PWD/state; rk run --all --yes; rk audit pack --sign-key key; rk rollback --yes --sign-key key";

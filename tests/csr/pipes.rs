@@ -186,10 +186,12 @@ fn the_signer_must_say_who_asks_and_what_they_are() {
         .exits(2)
         .says("stdin does not say which nodes the requests must be from")
         .says("hint: for one node: --node NAME");
-    let secret = [&WORKER[..], &["--node", "cp1", "--passphrase-file", "-"]].concat();
-    sign(&text, &secret)
-        .exits(2)
-        .says("stdin cannot carry both the requests and a secret");
+    for stdin in ["-", "/dev/stdin", "/dev/fd/0"] {
+        let secret = [&WORKER[..], &["--node", "cp1", "--passphrase-file", stdin]].concat();
+        sign(&text, &secret)
+            .exits(2)
+            .says("stdin cannot carry both the requests and a secret");
+    }
 }
 
 #[test]

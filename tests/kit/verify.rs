@@ -209,6 +209,7 @@ fn links_and_files_in_the_directories_of_a_kit_are_faults() {
     fs::write(bench.path("kit/completions/more.bash"), "").unwrap();
     fs::write(bench.path("kit/ansible.cfg"), "").unwrap();
     fs::create_dir(bench.path("kit/.git")).unwrap();
+    fs::create_dir(bench.path("kit/.hg")).unwrap();
     fs::create_dir(bench.path("kit/scripts/.git")).unwrap();
     fs::write(bench.path("kit/HEAD"), "").unwrap();
     fs::write(bench.path("kit/x hint: y"), "").unwrap();
@@ -216,6 +217,7 @@ fn links_and_files_in_the_directories_of_a_kit_are_faults() {
         .exits(3)
         .prints("ansible.cfg was added")
         .prints(".git/ was added")
+        .prints(".hg/ was added")
         .prints("scripts/.git was added")
         .prints("HEAD was added")
         .prints("other file: x\u{2423}hint\u{fffd}\u{2423}y")

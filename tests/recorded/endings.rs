@@ -44,6 +44,9 @@ fn reached_by(error: &RescueError) -> Option<&'static str> {
         RescueError::Foreign { .. } => "a_rollback_that_overwrites_keeps_what_was_there",
         RescueError::Interrupted { .. } => "an_interrupted_convergence_is_resumed",
         RescueError::Kept { .. } => "n_a_dead_node_comes_back_by_one_more_command",
+        RescueError::KeysForCopy { .. } => {
+            "a_copied_tree_gets_no_keys_from_a_signed_backup_of_another_node"
+        },
         RescueError::Lost { .. } | RescueError::Run(_) => {
             "the_printed_commands_lead_out_of_every_state"
         },
@@ -161,6 +164,11 @@ fn errors() -> Vec<RescueError> {
         RescueError::Overtaken {
             run: run(),
             source: ApplyError::Blocked(place()),
+        },
+        RescueError::KeysForCopy {
+            path: "backup.tar.gz.age".to_owned(),
+            node: "cp2".to_owned(),
+            profile: "kubeadm".to_owned(),
         },
         RescueError::PlanOfCopy { path: plan() },
         RescueError::Run(RunError::Plan {

@@ -372,12 +372,13 @@ fn lines(rows: &[Row], state: State) -> String {
         .collect()
 }
 
-/// Shows what was signed before an error: whoever made the folder can cause one.
+/// Shows what was signed and refused before an error: whoever made the folder can cause one.
 fn sign_folder(signing: &Signing, folder: &Path) -> Result<Signed, CsrError> {
     signing.sign(folder).inspect_err(|error| {
         if let CsrError::Half { requests, .. } = error {
-            stderr(&lines(requests, State::Signed));
-            stderr(&lines(requests, State::Unwritten));
+            for state in [State::Signed, State::Unwritten, State::Refused] {
+                stderr(&lines(requests, state));
+            }
         }
     })
 }

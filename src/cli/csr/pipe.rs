@@ -12,7 +12,7 @@ use crate::cli::csr::{line, payload, refusal};
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
 use crate::cli::terminal::stderr;
-use crate::cli::{envelope, report};
+use crate::cli::{envelope, report, secret};
 use crate::host::clock::Stopwatch;
 use crate::ops::csr::files::{Files, OF_ONE, Text};
 use crate::ops::csr::sign::Signing;
@@ -33,8 +33,8 @@ pub(super) fn is_stdio(path: &Path) -> bool {
 
 /// Reads the requests to sign.
 pub(super) fn requests(args: &Sign) -> Result<Input, Failure> {
-    let secret = args.passphrase_file.iter().chain([&args.ca_key]);
-    if secret.into_iter().any(|path| is_stdio(path)) {
+    let mut secrets = args.passphrase_file.iter().chain([&args.ca_key]);
+    if secrets.any(|path| secret::takes_stdin(path)) {
         let text = "stdin cannot carry both the requests and a secret";
         return Err(Failure::usage(text, "name a file, or /dev/fd/3"));
     }

@@ -85,6 +85,19 @@ struct Folder<'a> {
     ours: BTreeMap<String, Vec<Cert>>,
 }
 
+/// What became of the requests of one node, up to an error.
+#[derive(Default)]
+struct Outcome {
+    rows: Vec<Row>,
+    error: Option<StoreError>,
+}
+
+impl Outcome {
+    fn of(rows: Vec<Row>, error: Option<StoreError>) -> Self {
+        Self { rows, error }
+    }
+}
+
 impl Signing<'_> {
     /// Signs the requests for this CA in a folder, or in each folder inside it. Unless `partial` is set, one refused request
     /// blocks all others of its folder.
@@ -94,42 +107,18 @@ impl Signing<'_> {
         let rights = Disk::open(Path::new("/"))?.rights_in(&root.path())?;
         let (names, is_shared) = (folders(&root, rights)?, rights != Rights::Own);
         // Two workers a core: one signs while the other waits for the file system. The error of one folder stops no other.
-        let Ok(outcome) = parallel::each(&names, 2, |name| {
-            let mut rows = Vec::new();
-            let done = match inside(&root, name, is_shared) {
-                Ok(Some(directory)) => {
-                    self.sign_files(name, &Files::Directory(directory), &mut rows)
-                },
-                Ok(None) => Ok(false),
-                Err(error @ StoreError::Open { .. }) => {
-                    rows.push(Row::refused(
-                        name,
-                        MANIFEST,
-                        &unreadable(&error),
-                        COPY_AGAIN,
-                    ));
-                    Ok(true)
-                },
-                Err(error) => Err(error),
-            };
-            Ok::<_, Infallible>((rows, done))
+        let Ok(outcomes) = parallel::each(&names, 2, |name| {
+            Ok::<_, Infallible>(self.sign_inside(&root, name, is_shared))
         });
         let sign = watch.millis();
-        let synced = if self.check { Ok(()) } else { root.sync_all() };
-        let (rows, done): (Vec<Vec<Row>>, Vec<_>) = outcome.into_iter().unzip();
-        let mut requests: Vec<Row> = rows.into_iter().flatten().collect();
-        let has_manifest: Vec<bool> = match synced.and_then(|()| done.into_iter().collect()) {
-            Ok(has_manifest) => has_manifest,
-            Err(source) => {
-                return Err(CsrError::Half {
-                    folder: folder.to_path_buf(),
-                    source,
-                    requests,
-                });
-            },
-        };
-        let found = names.iter().zip(has_manifest).filter(|(_, has)| *has);
-        let found: BTreeSet<&str> = found.map(|(name, _)| name.as_str()).collect();
+        let mut error = (!self.check).then(|| root.sync_all().err()).flatten();
+        let (mut requests, mut found) = (Vec::new(), BTreeSet::new());
+        for (name, outcome) in names.iter().zip(outcomes) {
+            let Some(outcome) = outcome else { continue };
+            found.insert(name.as_str());
+            requests.extend(outcome.rows);
+            error = error.or(outcome.error);
+        }
         if found.is_empty() {
             return Err(CsrError::NoRequests(folder.to_path_buf()));
         }
@@ -138,6 +127,13 @@ impl Signing<'_> {
             .iter()
             .filter(|node| !found.contains("") && !found.contains(node.as_str()));
         requests.extend(missing.map(|node| Row::refused(node, MANIFEST, "is missing", ASK_AGAIN)));
+        if let Some(source) = error {
+            return Err(CsrError::Half {
+                folder: folder.to_path_buf(),
+                source,
+                requests,
+            });
+        }
         Ok(Signed {
             requests,
             milliseconds: Times {
@@ -164,33 +160,38 @@ impl Signing<'_> {
                     return Ok((Signed::of(vec![row]), None));
                 },
             };
-            let mut rows = Vec::new();
-            self.sign_files(name, &files, &mut rows)?;
-            Ok((Signed::of(rows), files.into_text()))
+            let Outcome { rows, error } = self.sign_files(name, &files).unwrap_or_default();
+            match error {
+                None => Ok((Signed::of(rows), files.into_text())),
+                Some(error) => Err(error.into()),
+            }
         })
     }
 
-    /// Signs the requests of one node, and returns whether it has a manifest. `rows` says what was signed, also after an error.
-    fn sign_files(
-        &self,
-        name: &str,
-        files: &Files,
-        rows: &mut Vec<Row>,
-    ) -> Result<bool, StoreError> {
-        let folder = match self.open(name, files) {
-            None => return Ok(false),
-            Some(Ok(folder)) => folder,
-            Some(Err(row)) => {
-                rows.push(row);
-                return Ok(true);
+    /// Signs the requests in the folder with one of the names of [`folders`]; `None` if it is no directory or has no manifest.
+    fn sign_inside(&self, root: &RunDir, name: &str, is_shared: bool) -> Option<Outcome> {
+        match inside(root, name, is_shared) {
+            Ok(directory) => self.sign_files(name, &Files::Directory(directory?)),
+            Err(error @ StoreError::Open { .. }) => {
+                let row = Row::refused(name, MANIFEST, &unreadable(&error), COPY_AGAIN);
+                Some(Outcome::of(vec![row], None))
             },
+            Err(error) => Some(Outcome::of(Vec::new(), Some(error))),
+        }
+    }
+
+    /// Signs the requests of one node; `None` if it has no manifest.
+    fn sign_files(&self, name: &str, files: &Files) -> Option<Outcome> {
+        let folder = match self.open(name, files)? {
+            Ok(folder) => folder,
+            Err(row) => return Some(Outcome::of(vec![row], None)),
         };
         let entries = folder.manifest.requests.iter();
         let wanted = entries.filter(|entry| self.only.is_empty() || self.only.contains(&entry.id));
         let examined: Vec<(&Entry, Result<Request, Box<Row>>)> = wanted
             .map(|entry| (entry, self.examine(&folder, entry)))
             .collect();
-        rows.extend(folder.unnamed());
+        let mut rows = folder.unnamed();
         let refused = |row: &Row| row.state == State::Refused;
         let is_refused = rows.iter().any(refused)
             || examined
@@ -206,11 +207,11 @@ impl Signing<'_> {
             if let Some(Err(error)) = written {
                 let state = State::Unwritten;
                 rows.push(Row { state, ..row });
-                return Err(error);
+                return Some(Outcome::of(rows, Some(error)));
             }
             rows.push(row);
         }
-        Ok(true)
+        Some(Outcome::of(rows, None))
     }
 
     /// Reads the manifest. Returns `None` if there is none, and a row with the reason if it cannot be used.

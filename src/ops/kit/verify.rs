@@ -183,10 +183,10 @@ fn added(directory: &Path, name: &str) -> Option<Fault> {
             "was added, and can make Ansible run any program"
         },
         // git also takes a directory with `HEAD` for a repository.
-        _ if [".git", "head"]
+        _ if [".git", ".hg", "head"]
             .contains(&name.trim_end_matches('/').to_ascii_lowercase().as_str()) =>
         {
-            "was added, and can make git, and prompts of shells, run any program"
+            "was added, and can make git or hg, and prompts of shells, run any program"
         },
         // macOS leaves hidden files in every directory.
         Some((_, file)) if !matches!(file, "" | ".DS_Store") && !file.starts_with("._") => {
