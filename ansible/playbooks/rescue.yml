@@ -67,6 +67,7 @@
         command: run
         flags: "{{ rescue_kit_all_flags | combine({'ca_from': '.'} if rescue_kit_cas else {}) }}"
         files: "{{ rescue_kit_cas }}"
+        unchecked: "{{ rescue_kit_unchecked_cas }}"
       when: rescue_kit_plans is not defined
 
     - name: Read the renewed CA certificates
@@ -101,6 +102,7 @@
         flags: "{{ rescue_kit_who }}"
         binary: "{{ rescue_kit_binary | default('rescue-kit') }}"
         files: "{{ rescue_kit_cas }}"
+        unchecked: "{{ rescue_kit_unchecked_cas }}"
       when: rescue_kit_is_worker and rescue_kit_cas | length > 0
 
 - name: Rescue workers, then verify all nodes

@@ -166,8 +166,7 @@ impl Backup {
         let manifest = files
             .remove(MANIFEST)
             .ok_or_else(|| foreign("it has no manifest"))?;
-        let mut objects = manifest.iter().filter(|byte| **byte == b'{');
-        if objects.nth(MOST_OBJECTS).is_some() {
+        if objects(&manifest) > MOST_OBJECTS {
             return Err(foreign("its manifest has too many entries"));
         }
         let manifest: Manifest = serde_json::from_slice(&manifest)
@@ -223,6 +222,20 @@ impl Backup {
         }
         Ok(())
     }
+}
+
+/// How many objects a JSON text has. A brace in a string, such as the name of a file, begins none.
+fn objects(json: &[u8]) -> usize {
+    let (mut count, mut is_string, mut bytes) = (0, false, json.iter());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_string = !is_string,
+            b'\\' if is_string => drop(bytes.next()),
+            b'{' if !is_string => count += 1,
+            _ => {},
+        }
+    }
+    count
 }
 
 /// The name of a file in the archive.

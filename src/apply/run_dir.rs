@@ -21,6 +21,9 @@ use crate::pki::digest::{Digest, hex};
 use crate::pki::utc::Utc;
 use crate::plan::Plan;
 
+/// The largest plan or inventory of a run. It is a quarter of what [`RunDir::read`] takes: the journal repeats the names in the plan.
+const MOST_BYTES: usize = 16 << 20;
+
 pub const PLAN: &str = "plan.json";
 /// The inventory that the plan was made from.
 pub const BEFORE: &str = "before.json";
@@ -68,6 +71,16 @@ pub enum RunError {
     },
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// Certificates with countless names make it so.
+    #[error("the records of this run would have more than {} MiB; nothing was changed", MOST_BYTES >> 20)]
+    TooLarge,
+}
+
+/// Refuses a plan or an inventory that `rollback`, the ledger and the audit could not read again.
+pub fn refuse_large(json: &[u8]) -> Result<&[u8], RunError> {
+    (json.len() <= MOST_BYTES)
+        .then_some(json)
+        .ok_or(RunError::TooLarge)
 }
 
 impl Run {
@@ -78,7 +91,7 @@ impl Run {
         begin: Begin,
         watch: Stopwatch,
     ) -> Result<Self, RunError> {
-        dir.write(PLAN, &plan.to_json())?;
+        dir.write(PLAN, refuse_large(&plan.to_json())?)?;
         let (journal, _) = JournalFile::open(&dir)?;
         let (base, last) = (plan.at, Digest::of(b""));
         let mut run = Self {

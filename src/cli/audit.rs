@@ -241,6 +241,7 @@ fn pack(context: &Context, name: Option<&str>, sign_key: Option<&Path>) -> Resul
     execution::refuse_signing_for_copy(&target, sign_key)?;
     let key = execution::audit_key(context, sign_key)?;
     let written = audit::write(&run, &target.profile, key.as_ref())?;
+    execution::warn_of_copied_records(&target);
     let path = run.dir.path().join(AUDIT);
     if context.json() {
         let payload =
@@ -258,13 +259,24 @@ fn pack(context: &Context, name: Option<&str>, sign_key: Option<&Path>) -> Resul
 }
 
 fn export(context: &Context, format: LedgerFormat) -> Result<Exit, Failure> {
-    let entries = read_ledger(&context.target_for_runs()?)?;
+    let (entries, unread) = read_ledger(&context.target_for_runs()?)?;
     document(&match format {
         LedgerFormat::Csv => ledger::csv(&entries),
         LedgerFormat::Json => format!("{}\n", to_json(&entries)),
         LedgerFormat::Sql => ledger::sql(&entries),
     });
-    Ok(Exit::Done)
+    if unread.is_empty() {
+        return Ok(Exit::Done);
+    }
+    let text = format!(
+        "the ledger lacks the certificates of runs that cannot be read: {}",
+        unread.join(", ")
+    );
+    let hint =
+        "look for them in the audits that you have kept; to see the runs: rescue-kit runs list";
+    // The ledger is on stdout, also with `--output json`.
+    super::report(&Failure::new(Exit::Attention, text, hint), None, false);
+    Ok(Exit::Attention)
 }
 
 /// Opens the named run, else the newest.

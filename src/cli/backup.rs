@@ -26,7 +26,8 @@ use crate::ops::rescue;
 use crate::ops::restore;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
-use crate::pki::name::{printable, quoted, word};
+use crate::pki::name::{printable, printable_path, quoted, word};
+use crate::report::text::labelled;
 
 pub(super) fn backup(context: &Context, command: &BackupCommand) -> Result<Exit, Failure> {
     match command {
@@ -198,6 +199,13 @@ fn restore(
         }
     }
     let planned = restore::plan_restore(&target, &inventory, &backup, &path)?;
+    for file in restore::left_out(&target, &inventory, &backup)? {
+        let text = format!(
+            "{} is not restored, because a user can change it",
+            printable_path(file)
+        );
+        stderr(&labelled("warning:", "warning:", &text));
+    }
     if planned.is_empty() {
         return Ok(execution::nothing(
             context,

@@ -9,7 +9,9 @@ use crate::cli::args::{BreakGlassArgs, Calendar};
 use crate::cli::config;
 use crate::cli::context::Context;
 use crate::cli::error::Failure;
-use crate::cli::execution::{ask, audit_key, refuse_signing_for_copy};
+use crate::cli::execution::{
+    ask, audit_key, refuse_signing_for_copy, refuse_signing_on_foreign_disk,
+};
 use crate::cli::exit::Exit;
 use crate::cli::granted::{absolute, new_kubeconfig, refuse_taken, with_options, write_calendar};
 use crate::cli::terminal::{document, stderr, stdout};
@@ -90,6 +92,7 @@ fn give(context: &Context, args: &BreakGlassArgs) -> Result<Exit, Failure> {
     let target = context.target()?;
     let _lock = target.lock()?;
     refuse_taken(&args.calendar)?;
+    refuse_signing_on_foreign_disk(&target, args.sign_key.as_deref())?;
     if !agreed(context, &target, &wanted)? {
         return Ok(Exit::Done);
     }

@@ -255,6 +255,9 @@ impl EndsProgram for RunError {
     fn ending(&self) -> Ending {
         match self {
             Self::Store(error) => error.ending(),
+            Self::TooLarge => Ending::refused(
+                "a certificate has countless names; move it away, and `run` makes a new one. To find it: find /etc -name '*.crt' -size +200k -o -name '*.pem' -size +200k",
+            ),
             Self::Damaged { run, .. } | Self::Plan { run, .. } => Ending::refused(format!(
                 "if it blocks another run: rescue-kit runs abandon {run}"
             )),

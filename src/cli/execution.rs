@@ -39,6 +39,8 @@ use crate::report::{self, text};
 use crate::verify::verdict::{Verdict, Word, judge};
 use crate::verify::{self, Verification};
 
+const WITHOUT_KEY: &str = "repeat the command without --sign-key and RESCUE_KIT_SIGN_KEY; for a new run, you can keep the records outside of the copy with an absolute --state-dir";
+
 /// Applies a plan that the operator agreed to.
 pub(super) fn carry_out(
     context: &Context,
@@ -61,6 +63,7 @@ pub(super) fn execute(
     keeping: &Keeping,
     archive: Archive,
 ) -> Result<Result<Done, RescueError>, Failure> {
+    refuse_signing_on_foreign_disk(target, keeping.sign_key.as_deref())?;
     let steps = plan.steps();
     with_options(context, keeping, steps, |options| {
         rescue::execute(target, inventory, plan, options, archive)
@@ -255,8 +258,29 @@ pub(super) fn refuse_signing_for_copy(target: &Target, key: Option<&Path>) -> Re
         "your key would sign what the copied files in {} say about an earlier run",
         target.state.root().display()
     );
-    let hint = "repeat the command without --sign-key and RESCUE_KIT_SIGN_KEY; next time, keep the runs outside of the copy with an absolute --state-dir";
-    Err(Failure::new(Exit::Refused, text, hint))
+    Err(Failure::new(Exit::Refused, text, WITHOUT_KEY))
+}
+
+/// Warns of the audit of an earlier run in a copied tree: the operator would write its signer down as a proof.
+pub(super) fn warn_of_copied_records(target: &Target) {
+    if target.has_copied_state() {
+        let text = "the audit repeats what the copied files say about an earlier run; its signer is no proof of that";
+        stderr(&text::labelled("warning:", "warning:", text));
+    }
+}
+
+/// Refuses to sign a new run with the operator's key if its records are on a disk that can change them before the audit is made.
+pub(super) fn refuse_signing_on_foreign_disk(
+    target: &Target,
+    key: Option<&Path>,
+) -> Result<(), Failure> {
+    if key.is_none() || !target.has_copied_state() {
+        return Ok(());
+    }
+    config::foreign(target.state.root())?.map_or(Ok(()), |place| {
+        let text = format!("{place}, so the records that your key signs could be exchanged");
+        Err(Failure::new(Exit::Refused, text, WITHOUT_KEY))
+    })
 }
 
 pub(super) fn audit_key(

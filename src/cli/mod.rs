@@ -95,6 +95,9 @@ fn parse(words: &[std::ffi::OsString]) -> Result<Arguments, Failure> {
     let matches = answers::apply(words)?.try_get_matches_from(words);
     if let Ok(matches) = &matches {
         patterns::refuse_bare_paths(matches)?;
+        if let Some(root) = matches.get_one::<std::path::PathBuf>("root") {
+            config::links::refuse_leaving(root, matches)?;
+        }
     }
     let parsed = matches.and_then(|matches| Arguments::from_arg_matches(&matches));
     let parsed = parsed.map(|mut arguments| {

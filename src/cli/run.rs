@@ -9,7 +9,7 @@ use crate::cli::context::Context;
 use crate::cli::error::Failure;
 use crate::cli::execution::{
     ask, carry_out, chosen, consent, done_elsewhere, execute, finish, nothing,
-    refuse_signing_for_copy, with_options,
+    refuse_signing_for_copy, warn_of_copied_records, with_options,
 };
 use crate::cli::exit::Exit;
 use crate::cli::terminal::stderr;
@@ -184,7 +184,8 @@ pub(super) fn apply(
     origin::refuse_plan_of_copy(&target, file, &approval)?;
     origin::refuse_earlier_plan(&target, file, &bytes, approval.typed)?;
     let plan = plan::parse(file, &bytes)?;
-    if runs::is_applied(&target, &plan)? {
+    // A copied tree can bring a run that says so.
+    if !target.has_copied_state() && runs::is_applied(&target, &plan)? {
         if !context.global.quiet {
             stderr(&format!(
                 "note: the plan of {} was applied before\n",
@@ -298,5 +299,6 @@ fn end(
             rescue::resume_or_roll_back(target, name, way, options)
         }
     })??;
+    warn_of_copied_records(target);
     Ok(finish(context, &done))
 }

@@ -97,6 +97,8 @@ pub fn write_backup(
     let backup = Backup::collect(&target.disk, &target.profile, inventory, keys)
         .map_err(RescueError::Backup)?;
     let packed = backup.pack().map_err(RescueError::Backup)?;
+    // Others choose the names of some files, so the archive is checked as a restore would check it.
+    Backup::unpack(&packed).map_err(RescueError::Backup)?;
     let kept = write(&to.open()?, to.readers, name, &mut |file| {
         Ok(file.write_all(&packed)?)
     })?;

@@ -263,22 +263,25 @@ pub fn refuse_changed_authorities(
     }
 }
 
-/// The installed certificate of a CA, if `--ca-from` names a place that others can change and the run keeps that certificate. They could
-/// have deleted the new one, or put the old one there.
+/// The installed certificate of a CA, if the run keeps it although `--ca-from` names a place that others can change: they could have
+/// deleted the new one, or put the old one there. Also if the given one is the installed one and so prevents `--ca renew`.
 pub fn kept_certificate<'a>(
     authority: &'a AuthorityState,
     inventory: &Inventory,
     policy: &Policy,
 ) -> Option<&'a Cert> {
     let old = authority.cert()?;
-    let is_due = |before| defect::validity(old, inventory.at, before).is_some();
-    let is_renewed = policy.renewal != Renewal::None
-        && (is_due(policy.renew_before) || is_due(RenewBefore::USUAL));
+    let is_renewed = policy.renewal != Renewal::None && is_due(old, inventory, policy);
     let stays = match policy.given.get(&authority.id) {
-        Some(given) => given.is_changeable && given.chain.first() == Some(old),
+        Some(given) => (given.is_changeable || is_renewed) && given.chain.first() == Some(old),
         None => !is_renewed && policy.has_changeable_authorities(),
     };
     (stays && policy.selects(&authority.id)).then_some(old)
+}
+
+fn is_due(cert: &Cert, inventory: &Inventory, policy: &Policy) -> bool {
+    let is_within = |before| defect::validity(cert, inventory.at, before).is_some();
+    is_within(policy.renew_before) || is_within(RenewBefore::USUAL)
 }
 
 /// Why a CA that is due would stay so, and the hint.
@@ -291,7 +294,7 @@ fn withheld(
         &authority.id,
         kept_certificate(authority, inventory, policy)?,
     );
-    defect::validity(old, inventory.at, RenewBefore::USUAL)?;
+    is_due(old, inventory, policy).then_some(())?;
     let why = if policy.given.contains_key(id) {
         "is the installed one, which is due"
     } else {

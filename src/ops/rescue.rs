@@ -341,14 +341,15 @@ pub fn execute(
     .map_err(RescueError::Backup)?;
     let packed = backup.pack().map_err(RescueError::Backup)?;
     preparation::preflight(target, &plan, packed.len() as u64)?;
+    let before = run_dir::json(inventory);
+    let before = run_dir::refuse_large(before.as_bytes())?;
     let name = runs::free_run_name(target, inventory.at)?;
     let mut directories = preparation::directories(target, &plan)?;
     directories.extend(preparation::state_directory(target)?);
     let dir = target.state.run_dir(&runs::run_path(target, &name), true)?;
     let begin = preparation::begin(target, &name, &plan, options, directories, inventory)?;
     let mut run = Run::begin(dir, plan, begin, options.watch)?;
-    run.dir
-        .write(run_dir::BEFORE, run_dir::json(inventory).as_bytes())?;
+    run.dir.write(run_dir::BEFORE, before)?;
     preparation::keep(target, &mut run, inventory, &backup, &packed, options)?;
     let actor = process_controller(target, inventory, options);
     let context = apply_context(target, inventory, actor.as_ref(), options, archive);
@@ -651,7 +652,8 @@ fn conclude(
     let is_rescue = end == RunEnd::Done && run.plan.purpose == plan::Purpose::Rescue;
     let task = is_rescue.then_some(&run.plan);
     let verdict = judge(&seen.verification, &seen.after, &target.profile, task);
-    if is_rescue && !verdict.achieved {
+    let is_damaged = || verdict.blames_change(context.credentials, &seen.after, &run.plan);
+    if is_rescue && (!verdict.achieved || is_damaged()) {
         return Err(reject(target, run, name, &seen, &verdict, options, context));
     }
     let audit = write_audit(target, &run, name, options)?;

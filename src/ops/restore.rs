@@ -274,6 +274,35 @@ pub fn plan_restore(
     })
 }
 
+/// The files of a backup that a restore leaves as they are, because a user can change them by now.
+pub fn left_out<'a>(
+    target: &Target,
+    inventory: &Inventory,
+    backup: &'a Backup,
+) -> Result<Vec<&'a Path>, StoreError> {
+    let owner = target.disk.owner_of_layout(&target.profile.anchor)?;
+    let mut paths = Vec::new();
+    for place in backup.manifest.entries.keys() {
+        if is_of_user(&target.disk, inventory, place, owner)? {
+            paths.push(place.path());
+        }
+    }
+    Ok(paths)
+}
+
+/// Earlier backups have the kubeconfigs of users, who could lead a write to another file.
+fn is_of_user(
+    disk: &Disk,
+    inventory: &Inventory,
+    place: &Place,
+    owner: u32,
+) -> Result<bool, StoreError> {
+    Ok(
+        !inventory.objects.contains_key(place)
+            && disk.rights_at(place.path(), owner)?.are_of_user(),
+    )
+}
+
 /// A step for each file and link that differs from the backup.
 fn steps(
     target: &Target,
@@ -296,8 +325,7 @@ fn steps(
             continue;
         };
         let path = place.path();
-        // Earlier backups have the kubeconfigs of users, who could lead this write to another file.
-        if !inventory.objects.contains_key(place) && disk.rights_at(path, owner)?.are_of_user() {
+        if is_of_user(disk, inventory, place, owner)? {
             continue;
         }
         let seen = match disk.read(place)?.map(|(version, _)| version) {

@@ -10,9 +10,10 @@ use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{self, Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
 use crate::node::facts::{UNUSABLE, UNUSABLE_SIGNER};
-use crate::node::inventory::{AuthorityState, Inventory, Scope};
+use crate::node::inventory::{AuthorityState, CredentialState, Inventory, Scope};
 use crate::node::live_state::{Check, CheckKind, Obstacle, ObstacleKind, Outcome};
 use crate::node::profile::Profile;
+use crate::pki::cert::Cert;
 use crate::plan::Plan;
 use crate::plan::step::Slot;
 use crate::verify::Verification;
@@ -64,6 +65,42 @@ pub enum Concern {
     Other,
     /// It could not be looked at.
     Unseen,
+}
+
+impl Verdict {
+    /// Whether the node does not work because another program has changed a credential since the look `before`. The operator did not
+    /// leave that one out.
+    pub fn blames_change(
+        &self,
+        before: &[CredentialState],
+        after: &Inventory,
+        plan: &Plan,
+    ) -> bool {
+        let content = |leaf: &CredentialState| {
+            (
+                leaf.cert().map(Cert::sha256),
+                leaf.key.present().map(|key| key.public),
+            )
+        };
+        let is_changed = |old: &CredentialState| {
+            let files = old.files().map(<[&Path; 2]>::from);
+            let is_planned = plan.phases.commit.iter().any(|commit| {
+                commit.credential == old.id
+                    || files.is_some_and(|files| files.contains(&commit.at.path()))
+            });
+            !is_planned
+                && after
+                    .credential(&old.id)
+                    .is_some_and(|new| content(new) != content(old))
+        };
+        let stopping = self
+            .reasons
+            .iter()
+            .filter(|reason| reason.concern == Concern::Node);
+        let mut blamed =
+            stopping.filter_map(|reason| before.iter().find(|leaf| leaf.id == reason.subject));
+        blamed.any(is_changed)
+    }
 }
 
 /// Judges a node. `plan` is what a run had to achieve; `None` if nothing was asked for.

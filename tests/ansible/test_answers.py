@@ -26,6 +26,11 @@ class AnswersOfNodes(unittest.TestCase):
         left = rescue_kit.unpacked(answer("echo {} >stdout; truncate --size 1T work"))
         self.assertEqual(left, {"stdout": b"{}\n"})
 
+    def test_an_unchecked_file_is_not_roots(self):
+        archive = rescue_kit.packed({"ca.crt": "", "etcd-ca.crt": ""}, ["etcd-ca.crt"])
+        listed = subprocess.run(["tar", "-tvf", "-", "--numeric-owner"], input=archive, check=True, capture_output=True).stdout
+        self.assertEqual([line.split()[1] for line in listed.splitlines()], [b"0/0", b"65534/0"])
+
     def test_a_file_of_negative_size_is_refused(self):
         entry = tarfile.TarInfo("stdout")
         entry.size = -512

@@ -18,6 +18,7 @@ EXPORT = """
     - set_fact: {rescue_kit_exported: {files: {etcd-ca.crt: e1, "etcd- x": "", "etcd-x.crt\\n": ""}}}
       when: inventory_hostname == 'e1' and odd is defined
     - debug: {msg: "{{ rescue_kit_cas | length }} files"}
+    - debug: {msg: "unchecked: {{ rescue_kit_unchecked_cas | join(' ') }}."}
     - debug: {msg: "signer {{ rescue_kit_first }}, ca of {{ rescue_kit_cas['ca.crt'] }}, etcd-ca of {{ rescue_kit_cas['etcd-ca.crt'] }}"}
 """
 
@@ -57,6 +58,9 @@ class EtcdMachines(unittest.TestCase):
 
     def test_one_neither_signs_nor_chooses_the_ca_of_the_cluster(self):
         self.assertIn("signer cp1, ca of cp1, etcd-ca of e1", self.play("rescue_kit.node.export"))
+
+    def test_what_only_one_says_is_unchecked(self):
+        self.assertIn("unchecked: etcd-ca.crt.", self.play("rescue_kit.node.export"))
 
     def test_one_sends_no_name_that_other_nodes_refuse(self):
         self.assertIn('"2 files"', self.play("rescue_kit.node.export", "-e", "odd=yes"))

@@ -762,11 +762,16 @@ fn the_owner_of_a_configuration_gets_renewals_but_no_new_names() {
 
 #[test]
 fn a_link_of_an_account_does_not_pass_a_directory_that_is_closed_to_it() {
-    for (mode, is_reached) in [(755, true), (750, false)] {
+    for (mode, group, is_reached) in [
+        (755, 0, true),
+        (750, 0, false),
+        (750, 997, false),
+        (750, 998, true),
+    ] {
         let node = Node::real("p256", "expired");
         let script = format!(
-            "mkdir -p pods/data; chmod {mode} pods; key=etc/kubernetes/pki/etcd/peer.key; mv $key pods/data/k
-            ln -s /pods/data/k $key; chown -hR 998 pods/data $key"
+            "mkdir -p pods/data; chmod {mode} pods; chgrp {group} pods; key=etc/kubernetes/pki/etcd/peer.key; mv $key pods/data/k
+            ln -s /pods/data/k $key; chown -hR 998:998 pods/data $key"
         );
         other("sh", &["-ec", &script], &node.root).exits(0);
         let before = node.read("/pods/data/k");

@@ -37,7 +37,12 @@ fn a_plan_changes_the_node_only_once() {
     let node = Node::real("p256", "expired");
     let path = saved(&node);
     let path = path.to_str().unwrap();
-    let apply = ["apply", path, "--yes", "--sha256", &digest_of(path)];
+    // A run among the copied files would not count.
+    let state = format!(
+        "--state-dir={}",
+        node.root.with_file_name("state").display()
+    );
+    let apply = ["apply", path, "--yes", "--sha256", &digest_of(path), &state];
     node.run(&apply)
         .exits(0)
         .prints("issued 1 certificates, replaced 1 places");
@@ -45,7 +50,7 @@ fn a_plan_changes_the_node_only_once() {
     bounded(&node, &apply).exits(0).prints("nothing to do");
     assert_same(&after, &node.snapshot());
     // After another run, the plan no longer fits.
-    node.run(&["run", "--yes"]).exits(0);
+    node.run(&["run", "--yes", &state]).exits(0);
     bounded(&node, &apply)
         .exits(5)
         .says("the plan was made from other files, another profile or another version of this tool")

@@ -463,6 +463,109 @@ fn the_operators_key_signs_no_earlier_run_of_a_copied_tree() {
     with_stick("ext4", script);
 }
 
+#[test]
+fn a_copied_tree_does_not_say_that_a_plan_was_applied() {
+    let script = r#"rk plan --all --out plan >said || [ $? = 3 ]; set -- apply plan --sha256 "$(sha256sum <plan | cut -c 1-64)" --yes
+        cp -a root his; rk --root his "$@"; mkdir -p root/var/lib/rescue-kit; cp -a his/var/lib/rescue-kit/runs root/var/lib/rescue-kit
+        cp "$pki/../admin.conf" before; rk "$@"; ! cmp -s before "$pki/../admin.conf""#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_operators_key_signs_no_records_on_a_stick() {
+    let script = r"ssh-keygen -q -t ed25519 -N '' -f key; cp -a root stick; set -- --root stick/root run --all --yes
+        refused 'could be exchanged' $@ --sign-key key; rk $@ --sign-key key --state-dir $PWD/state
+        rk $@; rk --root stick/root audit pack 2>&1 | grep -q '^warning: the audit repeats'";
+    with_stick("ext4", script);
+}
+
+/// `backup list` prints such a path, and the plain backup of this machine has the keys of its CAs.
+#[test]
+fn no_link_of_a_copied_tree_leads_a_named_path_out_of_it() {
+    let script = r#"mkdir own; rk backup create --to own; name=$(basename own/*); ln -s "$PWD/own" root/absolute; ln -s ../own root/relative
+        ln -s relative root/second; ln -s /nowhere root/dangling; ln -s root current; ln -s etc root/inner
+        for link in root/absolute root/relative root/second current/absolute root/inner/../absolute; do
+            refused 'leads out of the copied files' backup restore "$link/$name" --yes
+        done
+        refused 'leads out of the copied files' plan --out root/dangling; refused 'leads out of the copied' ca export --out root/absolute/new
+        rk ca export --out root/inner/new; rk backup restore "root/../own/$name" --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_run_during_which_another_certificate_is_damaged_is_no_success() {
+    let script = r#"rm "$pki/../admin.conf"; status=0; after_plan ': >"$pki/etcd/server.crt"' run >said 2>&1 || status=$?
+        [ $status = 7 ]; [ -s "$pki/../admin.conf" ]; rk run --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_names_of_an_accounts_files_make_no_backup_unreadable() {
+    let script = r#"mkdir "$pki/etcd/x" copies; (cd "$pki/etcd/x"; seq -f "%04g\"$(printf '{%.0s' $(seq 240))" 2200 | tr '\n' '\0' | xargs -0 touch)
+        rk backup create --to copies; rk backup verify copies/*"#;
+    with_stick("ext4", script);
+}
+
+/// On ext4 with blocks of 1 KiB, these fit only if the second one is set first.
+#[test]
+fn the_attributes_of_an_accounts_file_prevent_no_restore() {
+    let script = r#"cp -a root stick; export RESCUE_KIT_ROOT=$PWD/stick/root; pki=$RESCUE_KIT_ROOT/etc/kubernetes/pki
+        touch "$pki/etcd/x"; chown 998 "$pki/etcd/x"
+        python3 -c "
+import os, sys
+def fits(order, sizes):
+    for name in os.listxattr(sys.argv[1]): os.removexattr(sys.argv[1], name)
+    try: return all(os.setxattr(sys.argv[1], 'user.' + name, b'x' * sizes[name]) is None for name in order)
+    except OSError: return False
+assert any(not fits('abc', sizes) and fits('bac', sizes) for sizes in (dict(a=4, b=60, c=c) for c in range(4040, 800, -4)))" "$pki/etcd/x"
+        mkdir copies; rk backup create --to copies; rm "$pki/etcd/x" "$pki/apiserver.crt"
+        rk backup restore copies/* --yes; [ -e "$pki/etcd/x" ]; [ -s "$pki/apiserver.crt" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_run_begins_whose_records_could_not_be_read_again() {
+    let script = r#"cd "$pki/etcd"; printf 'subjectAltName=DNS:a%s\n' "$(seq -f ',DNS:%g' 100000 | tr -d '\n')" >~/names
+        for name in server peer healthcheck-client; do
+            openssl req -new -key $name.key -subj /CN=cp1 | openssl x509 -req -CA ca.crt -CAkey ca.key -days 1 -extfile ~/names -out $name.crt
+        done
+        cp server.crt ~/before; refused 'would have more than 16 MiB' run --yes; cmp server.crt ~/before
+        rm $(find . -name '*.crt' -size +200k); rk run --yes; rk audit export --format csv | grep -q etcd-server"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_ledger_names_a_run_that_cannot_be_read() {
+    let script = r"rk run --all --yes; run=$(ls root/var/lib/rescue-kit/runs); echo >>root/var/lib/rescue-kit/runs/$run/plan.json
+        status=0; rk audit export --format csv 2>said || status=$?; [ $status = 3 ]; grep -q $run said";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_runbook_takes_a_directory_from_an_account_that_an_acl_names() {
+    let script = r#"chown 998 "$pki/etcd"; chmod 755 . root
+        python3 -c "import os, struct, sys
+entries = (1, 7, -1), (2, 7, 998), (4, 5, -1), (16, 7, -1), (32, 5, -1)
+os.setxattr(sys.argv[1], 'system.posix_acl_access', struct.pack('<I', 2) + b''.join(struct.pack('<HHi', *one) for one in entries))" "$pki/etcd"
+        rk explain RK0303 | sed -n '/^Mend/,/former owner may/s/^  \$ //p' | sed "s,FILE,$pki/etcd," | sh -e
+        cd "$pki/etcd"; if setpriv --reuid 998 --regid 998 --clear-groups ln -s /etc/shadow link; then exit 1; fi"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_restore_names_the_files_of_users_that_it_leaves_out() {
+    let script = r#"echo own >"$pki/other"; mkdir copies; rk backup create --to copies; echo his >"$pki/other"; chown 1500 "$pki/other"
+        rk backup restore copies/* --yes 2>&1 | tr -s ' \n' ' ' | grep -q 'pki/other is not restored'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_certificate_without_a_requested_name_is_no_answer() {
+    let script = r#"rk csr generate --all --only apiserver --key reuse --san new.example.test --out requests; cp "$pki/apiserver.crt" requests
+        refused 'lacks a requested name' csr sign requests --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key""#;
+    with_stick("ext4", script);
+}
+
 /// The shell follows the link of a user to any file of root's whose content he knows.
 #[test]
 fn an_open_file_that_all_can_read_is_no_secret_and_names_no_reader() {
@@ -742,6 +845,14 @@ fn another_signature_of_the_installed_certificate_is_no_renewal() {
         python3 -c "$twin" "$pki/apiserver.crt" >stick/cp1/apiserver.crt
         refused 'is the installed certificate with another signature' csr install stick/cp1 --yes"#;
     with_stick("ext4", &format!("twin='{TWIN}'\n{script}"));
+}
+
+#[test]
+fn the_installed_certificate_of_a_ca_does_not_prevent_its_renewal() {
+    let script = r"rk ca export --out old; cp -r old stick
+        refused 'is the installed one, which is due' run --ca-from stick/old --renew-before 20y --yes
+        refused 'is the installed one, which is due' run --ca-from old --ca renew --renew-before 20y --yes";
+    with_stick("ext4", script);
 }
 
 #[test]

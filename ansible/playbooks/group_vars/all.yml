@@ -26,6 +26,13 @@ rescue_kit_cas: >-
   {%- set found.files = files | selectattr('key', 'match', names) | items2dict | combine(found.files) -%}
   {%- endfor -%}
   {{ found.files }}
+# The names of those for which only a machine of etcd speaks.
+rescue_kit_unchecked_cas: >-
+  {%- set found = namespace(files=rescue_kit_cas | dict2items) -%}
+  {%- for host in groups.control_planes if host not in rescue_kit_etcd_only and hostvars[host].rescue_kit_exported.files is defined -%}
+  {%- set found.files = found.files | reject('in', hostvars[host].rescue_kit_exported.files | dict2items) | list -%}
+  {%- endfor -%}
+  {{ found.files | map(attribute='key') | list }}
 # The plan of this host, below the directory in which Ansible was started.
 rescue_kit_plan: "{{ [lookup('ansible.builtin.env', 'PWD'), rescue_kit_plans | default('plans'), inventory_hostname ~ '.json'] | path_join }}"
 # For the playbook `rotate`: where the new keys are until the rotation ends, and what of them is public.

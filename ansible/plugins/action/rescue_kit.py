@@ -27,6 +27,7 @@ ARGUMENTS = {
     "flags": {"type": "dict", "default": {}},
     "path": {"type": "path", "default": "/usr/local/sbin/rescue-kit"},
     "stdin": {"type": "raw", "default": ""},
+    "unchecked": {"type": "list", "elements": "str", "default": []},
 }
 
 # These change a running node, so they must not end with the login session.
@@ -38,6 +39,8 @@ REPORTS = ("inspect", "plan")
 # The flags of `run` that `resume` takes, too.
 COMMON = ("deadline", "operator", "reason", "root", "state_dir", "ticket")
 REFUSED = 5
+# rescue-kit checks a file of another user like one on a stick. That user cannot enter the directory.
+NOBODY = 65534
 
 AUDIT = re.compile(r"audits/[A-Za-z0-9][A-Za-z0-9-]{0,99}\.tar\.gz")
 PLAIN_NAME = re.compile("[A-Za-z0-9_][A-Za-z0-9._-]*")
@@ -149,7 +152,7 @@ class ActionModule(ActionBase):
             "command": COMMAND.format(words=shlex.join(words), files=shlex.join(files), fetched=fetched),
             "stdin": stdin if isinstance(stdin, str) else json.dumps(stdin),
             **{f"work/{name}": text for name, text in files.items()},
-        })
+        }, unchecked=[f"work/{name}" for name in self.options["unchecked"]])
         unpack = UNPACK + shlex.join(["service" if is_change else "session", *self.wanted_audits(flags)])
         ran = self.shell(compare + unpack, archive)
         if compare and ran["rc"] == OPEN_DIRECTORY:
@@ -239,14 +242,14 @@ def as_words(flags):
     return words
 
 
-def packed(files):
-    """An archive of texts by their names."""
+def packed(files, unchecked):
+    """An archive of texts by their names. All are root's but those that are `unchecked`."""
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as tar:
         for name, text in files.items():
             content = text.encode()
             entry = tarfile.TarInfo(name)
-            entry.size, entry.mode = len(content), 0o600
+            entry.size, entry.mode, entry.uid = len(content), 0o600, NOBODY if name in unchecked else 0
             tar.addfile(entry, io.BytesIO(content))
     return archive.getvalue()
 

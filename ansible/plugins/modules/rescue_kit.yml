@@ -35,6 +35,11 @@ DOCUMENTATION:
       description: Texts by their names, which the command finds as files in its working directory. They are deleted when it has ended.
       type: dict
       default: {}
+    unchecked:
+      description: The names of those O(files) that came from a node that you do not trust. rescue-kit checks them like files on a stick.
+      type: list
+      elements: str
+      default: []
     fetch:
       description: A directory on the node whose files are returned in RV(files), too. They may be keys, so set C(no_log).
       type: path

@@ -1,6 +1,7 @@
 //! Converts flags, which may come from the environment or an answers file, into typed and checked values.
 
 pub mod descriptor;
+pub mod links;
 pub mod rotation;
 
 use std::collections::BTreeMap;
@@ -46,7 +47,9 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
     let root = absolute(&global.root);
     let live = root == Path::new("/");
     // The links of a copied tree must not lead to the state of this machine.
-    let inside = (!live).then(|| below(&root, &global.state_dir)).flatten();
+    let inside = (!live)
+        .then(|| links::below(&root, &global.state_dir))
+        .flatten();
     let state_dir = inside.as_deref().unwrap_or(&global.state_dir);
     if let Some(stated) = stated
         && live
@@ -73,24 +76,6 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
         system,
         stated,
         state_dir: state_dir.to_path_buf(),
-    })
-}
-
-/// The part of an absolute path below `root`, also if links or `..` lead there. Once inside, it follows no link.
-fn below(root: &Path, path: &Path) -> Option<PathBuf> {
-    let identity = |path: &Path| path.metadata().ok().map(|meta| (meta.dev(), meta.ino()));
-    // A second mount of this machine is no copy.
-    let root = identity(root)
-        .filter(|root| path.is_absolute() && identity(Path::new("/")) != Some(*root))?;
-    let beginnings: Vec<&Path> = path.ancestors().collect();
-    beginnings.into_iter().rev().find_map(|beginning| {
-        let real = beginning.canonicalize().ok()?;
-        let top = real.ancestors().find(|top| identity(top) == Some(root))?;
-        let parts = [
-            real.strip_prefix(top).ok()?,
-            path.strip_prefix(beginning).ok()?,
-        ];
-        Some(parts.into_iter().flat_map(Path::components).collect())
     })
 }
 

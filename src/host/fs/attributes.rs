@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use rustix::fs::XattrFlags;
 use rustix::io::Errno;
+use rustix::process::geteuid;
 
 use super::{StoreError, retry};
 
@@ -22,6 +23,13 @@ const NOT_COPIED: [&str; 5] = [
 
 /// The most bytes in all attributes of a file. Some file systems let a user store hundreds of megabytes there.
 const MOST_BYTES: usize = 128 << 10;
+
+/// The most bytes in the attributes of another account's file with which those of the namespace `user` are kept. More can fit into the
+/// smallest block of ext4 in one order only, so that the account could keep every restore and rollback from setting them.
+const MOST_OF_ACCOUNT: usize = 768;
+
+/// What ext4 needs for an attribute besides its name and value, at most.
+const OVERHEAD: usize = 24;
 
 /// An attribute that could not be set or removed.
 pub(super) struct AttributeError {
@@ -49,7 +57,7 @@ pub(super) fn read_with(
     file: BorrowedFd<'_>,
     prefix: &str,
 ) -> Result<BTreeMap<String, String>, Errno> {
-    let (mut found, mut room) = (BTreeMap::new(), MOST_BYTES);
+    let (mut found, mut room, mut size) = (BTreeMap::new(), MOST_BYTES, 0);
     for name in names(file)?
         .into_iter()
         .filter(|name| name.starts_with(prefix))
@@ -57,12 +65,17 @@ pub(super) fn read_with(
         match value(|buffer| rustix::fs::fgetxattr(file, name.as_str(), buffer)) {
             Ok(value) => {
                 room = room.checked_sub(value.len()).ok_or(Errno::TOOBIG)?;
+                size += OVERHEAD + name.len() + value.len();
                 found.insert(name, BASE64.encode(value));
             },
             // Removed since it was listed.
             Err(Errno::NODATA) => {},
             Err(error) => return Err(error),
         }
+    }
+    if size > MOST_OF_ACCOUNT && ![0, geteuid().as_raw()].contains(&rustix::fs::fstat(file)?.st_uid)
+    {
+        found.retain(|name, _| !name.starts_with("user."));
     }
     Ok(found)
 }

@@ -73,16 +73,19 @@ impl Resolver {
     }
 }
 
+/// The user and the group of a link.
+pub(super) type Owner = (u32, u32);
+
 /// The owner of a link, unless that is root or the user of this thread.
-fn other_owner(link: &Stat) -> Option<u32> {
-    Some(link.st_uid).filter(|uid| *uid != 0 && *uid != geteuid().as_raw())
+fn other_owner(link: &Stat) -> Option<Owner> {
+    Some((link.st_uid, link.st_gid)).filter(|(uid, _)| *uid != 0 && *uid != geteuid().as_raw())
 }
 
 /// Opens a directory that must lie in one of each user whose link led there: the `owners` so far, and those on this path.
 pub(super) fn confined(
     root: BorrowedFd<'_>,
     path: &Path,
-    mut owners: Vec<u32>,
+    mut owners: Vec<Owner>,
 ) -> Result<OwnedFd, Errno> {
     // A user owns the directories of his processes, and can make their files and links seem to be root's.
     let mut is_by_process = false;
@@ -92,16 +95,21 @@ pub(super) fn confined(
             owners.extend(other_owner(stat));
         }
     })?;
-    for uid in owners {
+    for (uid, gid) in owners {
         let inside = parents
             .inside
             .iter()
             .map(|(_, directory)| directory.as_fd());
         let is_his = |directory| rustix::fs::fstat(directory).is_ok_and(|stat| stat.st_uid == uid);
-        // A container can have files with the same number behind a directory that is closed to him.
+        // A container can have files with the same number behind a directory that is closed to him. Only the group of his link is known
+        // to be one of his.
         let is_open = |directory| {
             rustix::fs::fstat(directory).is_ok_and(|stat| {
-                let search = if stat.st_gid == 0 { 0o001 } else { 0o011 };
+                let search = if stat.st_gid == gid && gid != 0 {
+                    0o011
+                } else {
+                    0o001
+                };
                 stat.st_uid == uid || stat.st_mode & search != 0
             })
         };
@@ -205,7 +213,7 @@ pub(super) fn entry(directory: BorrowedFd<'_>, name: &OsStr) -> Result<(OwnedFd,
 pub(super) fn link_with_owner(
     directory: BorrowedFd<'_>,
     name: &OsStr,
-) -> Result<(PathBuf, Option<u32>), Errno> {
+) -> Result<(PathBuf, Option<Owner>), Errno> {
     let (link, stat) = entry(directory, name)?;
     Ok((read_link(link.as_fd(), OsStr::new(""))?, other_owner(&stat)))
 }

@@ -381,6 +381,10 @@ impl Signing<'_> {
         let fault = match certs.first().filter(is_ours) {
             None => "which another CA signed",
             Some(leaf) if leaf.not_after <= self.now => "which has expired",
+            // With `--key reuse`, the certificate that the node has can lie there.
+            Some(leaf) if entry.asks.sans.iter().any(|san| !leaf.sans.contains(san)) => {
+                "which lacks a requested name"
+            },
             Some(_) => return Err(Box::new(Row::of(folder.name, entry, State::Answered))),
         };
         let why = format!("already has a certificate, {file}, {fault}");

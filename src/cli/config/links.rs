@@ -1,0 +1,73 @@
+//! Paths that the operator names inside of a copied tree. Whoever had the tree chose its links, and this machine follows them.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use clap::ArgMatches;
+
+use crate::cli::error::Failure;
+use crate::cli::exit::Exit;
+use crate::host::fs::absolute;
+use crate::pki::name::quoted_path;
+
+/// Refuses every path among the arguments that a link of the tree leads out of it. The state directory is opened inside of the tree.
+pub fn refuse_leaving(root: &Path, matches: &ArgMatches) -> Result<(), Failure> {
+    let ids = matches.ids().map(clap::Id::as_str);
+    let ids = ids.filter(|id| !["root", "state_dir"].contains(id));
+    let mut paths = ids
+        .filter_map(|id| matches.try_get_many::<PathBuf>(id).ok()?)
+        .flatten();
+    if let Some(link) = paths.find_map(|path| leaving(root, &absolute(path))) {
+        let text = format!(
+            "{} is a link that leads out of the copied files, or nowhere",
+            link.display()
+        );
+        let hint = format!(
+            "name the file itself, if you mean it; to see where the link leads: stat -c %N {}",
+            quoted_path(&link)
+        );
+        return Err(Failure::new(Exit::Refused, text, hint));
+    }
+    let inner = matches.subcommand();
+    inner.map_or(Ok(()), |(_, inner)| refuse_leaving(root, inner))
+}
+
+/// The link below `root` by which an absolute path leaves it.
+fn leaving(root: &Path, path: &Path) -> Option<PathBuf> {
+    let root = of_copy(root)?;
+    let is_inside = |path: &Path| inside(root, path).is_some();
+    let leaves = |link: &&Path| {
+        link.is_symlink() && link.parent().is_some_and(is_inside) && !is_inside(link)
+    };
+    path.ancestors().find(leaves).map(Path::to_path_buf)
+}
+
+/// The part of an absolute path below `root`, also if links or `..` lead there. Once inside, it follows no link.
+pub(super) fn below(root: &Path, path: &Path) -> Option<PathBuf> {
+    let root = of_copy(root).filter(|_| path.is_absolute())?;
+    let beginnings: Vec<&Path> = path.ancestors().collect();
+    beginnings.into_iter().rev().find_map(|beginning| {
+        let first = inside(root, beginning)?;
+        let rest = path.strip_prefix(beginning).ok()?;
+        Some(first.components().chain(rest.components()).collect())
+    })
+}
+
+/// Device and inode.
+type Identity = (u64, u64);
+
+fn identity(path: &Path) -> Option<Identity> {
+    path.metadata().ok().map(|meta| (meta.dev(), meta.ino()))
+}
+
+/// The identity of a root that is not this machine, or a second mount of it.
+fn of_copy(root: &Path) -> Option<Identity> {
+    identity(root).filter(|root| identity(Path::new("/")) != Some(*root))
+}
+
+/// Where a path leads below the root; `None` if it leads elsewhere or nowhere.
+fn inside(root: Identity, path: &Path) -> Option<PathBuf> {
+    let real = path.canonicalize().ok()?;
+    let top = real.ancestors().find(|top| identity(top) == Some(root))?;
+    real.strip_prefix(top).ok().map(Path::to_path_buf)
+}
