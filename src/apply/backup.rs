@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use crate::apply::run_dir::json;
 use crate::host::archive::{self, ArchiveError};
 use crate::host::fs::{Disk, Rights, RunDir, StoreError};
 use crate::node::inventory::{Inventory, Node};
@@ -30,6 +31,10 @@ const MANIFEST: &str = "manifest.json";
 
 /// The most JSON objects in a manifest. Each takes some hundred bytes of memory, however short it is.
 const MOST_OBJECTS: usize = 5 * archive::MAX_ENTRIES;
+
+/// How many bytes the files of other accounts may add to the plan of a restore, which is refused if it is too large. That is enough for
+/// etcd's certificates of 5,000 nodes.
+const MOST_OF_ACCOUNTS: usize = 10 << 20;
 
 /// How many levels of directories to include.
 const DEPTH: u8 = 8;
@@ -316,6 +321,8 @@ struct Collector<'a> {
     real: BTreeSet<PathBuf>,
     /// The bytes of all files so far.
     size: u64,
+    /// What counts towards [`MOST_OF_ACCOUNTS`] so far.
+    of_accounts: usize,
 }
 
 impl<'a> Collector<'a> {
@@ -331,6 +338,7 @@ impl<'a> Collector<'a> {
             left_out: BTreeMap::new(),
             real: BTreeSet::new(),
             size: 0,
+            of_accounts: 0,
         }
     }
 
@@ -379,6 +387,7 @@ impl<'a> Collector<'a> {
                     }
                     self.files.insert(entry_name(place), bytes);
                 }
+                self.count_attributes(&version.meta.attributes);
                 self.entries.insert(place.clone(), version);
                 let above = path
                     .ancestors()
@@ -460,14 +469,31 @@ impl<'a> Collector<'a> {
         });
     }
 
-    /// Leaves out what an ordinary user can change: he could fill the backup, or lead a restore to other files by a link.
+    /// Leaves out what an ordinary user can change: he could fill the backup, or lead a restore to other files by a link. Of system
+    /// accounts, leaves out what exceeds [`MOST_OF_ACCOUNTS`].
     fn leaves_out(&mut self, path: &Path) -> Result<bool, BackupError> {
-        let is_of_user = self.disk.rights_at(path, self.owner)?.are_of_user();
-        if is_of_user {
-            let why = "can be changed by a user".to_owned();
-            self.left_out.insert(path.display().to_string(), why);
+        let why = match self.disk.rights_at(path, self.owner)? {
+            Rights::Own => return Ok(false),
+            rights if rights.are_of_user() => "can be changed by a user",
+            _ if self.of_accounts > MOST_OF_ACCOUNTS => {
+                "is one of too many files of another account"
+            },
+            Rights::User { .. } => {
+                // A step has the path three times, with escapes.
+                self.of_accounts += 800 + 3 * json(&path.to_string_lossy()).len();
+                return Ok(false);
+            },
+        };
+        self.left_out
+            .insert(path.display().to_string(), why.to_owned());
+        Ok(true)
+    }
+
+    /// A step has them twice: as they are, and as they were.
+    fn count_attributes(&mut self, attributes: &BTreeMap<String, String>) {
+        if !attributes.is_empty() {
+            self.of_accounts += 2 * json(attributes).len();
         }
-        Ok(is_of_user)
     }
 
     /// Adds a file, a link, or a directory with its content.
@@ -528,6 +554,7 @@ impl<'a> Collector<'a> {
                     self.owners.insert(name.clone(), (meta.uid, meta.gid));
                 }
                 if !attributes.is_empty() {
+                    self.count_attributes(&attributes);
                     self.attributes.insert(name.clone(), attributes.clone());
                 }
                 self.directories.insert(name, meta.mode);

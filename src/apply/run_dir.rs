@@ -77,9 +77,9 @@ pub enum RunError {
 }
 
 /// Refuses a plan or an inventory that `rollback`, the ledger and the audit could not read again.
-pub fn refuse_large(json: &[u8]) -> Result<&[u8], RunError> {
+pub fn refuse_large(json: &[u8]) -> Result<(), RunError> {
     (json.len() <= MOST_BYTES)
-        .then_some(json)
+        .then_some(())
         .ok_or(RunError::TooLarge)
 }
 
@@ -91,7 +91,7 @@ impl Run {
         begin: Begin,
         watch: Stopwatch,
     ) -> Result<Self, RunError> {
-        dir.write(PLAN, refuse_large(&plan.to_json())?)?;
+        dir.write(PLAN, &plan.to_json())?;
         let (journal, _) = JournalFile::open(&dir)?;
         let (base, last) = (plan.at, Digest::of(b""));
         let mut run = Self {

@@ -10,7 +10,7 @@ use crate::cli::config;
 use crate::cli::context::Context;
 use crate::cli::error::Failure;
 use crate::cli::execution::{
-    ask, audit_key, refuse_signing_for_copy, refuse_signing_on_foreign_disk,
+    ask, audit_key, refuse_signing_for_copy, refuse_signing_on_foreign_disk, warn_of_copied_records,
 };
 use crate::cli::exit::Exit;
 use crate::cli::granted::{absolute, new_kubeconfig, refuse_taken, with_options, write_calendar};
@@ -331,6 +331,7 @@ fn revoke(context: &Context, args: &BreakGlassArgs, run: Option<&str>) -> Result
     let taken = with_options(context, sign_key.as_ref(), |options| {
         Ok(revoke::revoke(&target, run, with.as_deref(), options)?)
     })?;
+    warn_of_copied_records(&target);
     if context.json() {
         let payload = json!({ "revoked": taken });
         context.answer("break-glass", None, true, payload);

@@ -272,8 +272,12 @@ pub fn kept_certificate<'a>(
 ) -> Option<&'a Cert> {
     let old = authority.cert()?;
     let is_renewed = policy.renewal != Renewal::None && is_due(old, inventory, policy);
+    let would_be_renewed =
+        is_renewed && defect::validity(old, inventory.at, policy.renew_before).is_some();
     let stays = match policy.given.get(&authority.id) {
-        Some(given) => (given.is_changeable || is_renewed) && given.chain.first() == Some(old),
+        Some(given) => {
+            (given.is_changeable || would_be_renewed) && given.chain.first() == Some(old)
+        },
         None => !is_renewed && policy.has_changeable_authorities(),
     };
     (stays && policy.selects(&authority.id)).then_some(old)

@@ -36,7 +36,7 @@ use crate::plan::step::{Recipe, Remaining, Stage, StepId};
 use crate::plan::{self, Plan, Policy};
 use crate::report::audit::{self, Written};
 use crate::verify::downtime;
-use crate::verify::verdict::{Concern, Verdict, judge};
+use crate::verify::verdict::{Concern, Verdict, judge_run};
 use crate::verify::{self, Verification};
 
 /// The timeout of one request.
@@ -342,14 +342,15 @@ pub fn execute(
     let packed = backup.pack().map_err(RescueError::Backup)?;
     preparation::preflight(target, &plan, packed.len() as u64)?;
     let before = run_dir::json(inventory);
-    let before = run_dir::refuse_large(before.as_bytes())?;
+    run_dir::refuse_large(before.as_bytes())?;
+    run_dir::refuse_large(&plan.to_json())?;
     let name = runs::free_run_name(target, inventory.at)?;
     let mut directories = preparation::directories(target, &plan)?;
     directories.extend(preparation::state_directory(target)?);
     let dir = target.state.run_dir(&runs::run_path(target, &name), true)?;
     let begin = preparation::begin(target, &name, &plan, options, directories, inventory)?;
     let mut run = Run::begin(dir, plan, begin, options.watch)?;
-    run.dir.write(run_dir::BEFORE, before)?;
+    run.dir.write(run_dir::BEFORE, before.as_bytes())?;
     preparation::keep(target, &mut run, inventory, &backup, &packed, options)?;
     let actor = process_controller(target, inventory, options);
     let context = apply_context(target, inventory, actor.as_ref(), options, archive);
@@ -651,9 +652,9 @@ fn conclude(
     // A restored or rolled-back file may have expired: that was asked for.
     let is_rescue = end == RunEnd::Done && run.plan.purpose == plan::Purpose::Rescue;
     let task = is_rescue.then_some(&run.plan);
-    let verdict = judge(&seen.verification, &seen.after, &target.profile, task);
-    let is_damaged = || verdict.blames_change(context.credentials, &seen.after, &run.plan);
-    if is_rescue && (!verdict.achieved || is_damaged()) {
+    let looks = (seen.before.as_ref(), &seen.after);
+    let verdict = judge_run(&seen.verification, looks, &target.profile, task);
+    if is_rescue && !verdict.achieved {
         return Err(reject(target, run, name, &seen, &verdict, options, context));
     }
     let audit = write_audit(target, &run, name, options)?;
@@ -866,6 +867,8 @@ fn recover(target: &Target, run: &Run, options: &RunOptions) -> bool {
 
 /// A node after a run.
 struct Seen {
+    /// `None` if the run has lost it.
+    before: Option<Inventory>,
     after: Inventory,
     verification: Verification,
     /// What differs from the node before the run.
@@ -910,10 +913,10 @@ fn verify_node(
     )?;
     let before = run.dir.read(run_dir::BEFORE)?;
     let before = before.and_then(|bytes| serde_json::from_slice::<Inventory>(&bytes).ok());
-    let diff = before
-        .map(|before| diff::between(&before, &after))
-        .unwrap_or_default();
+    let diff = before.as_ref().map(|before| diff::between(before, &after));
+    let diff = diff.unwrap_or_default();
     Ok(Seen {
+        before,
         after,
         verification,
         diff,

@@ -32,7 +32,7 @@ use crate::pki::utc::Utc;
 use crate::plan::diff;
 use crate::report::html::{self, ReportView};
 use crate::verify::Verification;
-use crate::verify::verdict::judge;
+use crate::verify::verdict::judge_run;
 
 /// The type of the statement, like an in-toto predicate type.
 const PREDICATE: &str = "rescue-kit/rescue-report/v1";
@@ -332,7 +332,7 @@ fn report(run: &Run, profile: &Profile, recorded: &Recorded) -> String {
         .unwrap_or_default();
     let task = (journal::end(run.records()) == Some(RunEnd::Done)).then_some(&run.plan);
     let seen = verification.zip(after);
-    let verdict = seen.map(|(seen, after)| judge(seen, after, profile, task));
+    let verdict = seen.map(|(seen, after)| judge_run(seen, (Some(before), after), profile, task));
     html::report(&ReportView {
         begin,
         records: run.records(),

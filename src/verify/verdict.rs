@@ -67,40 +67,44 @@ pub enum Concern {
     Unseen,
 }
 
-impl Verdict {
-    /// Whether the node does not work because another program has changed a credential since the look `before`. The operator did not
-    /// leave that one out.
-    pub fn blames_change(
-        &self,
-        before: &[CredentialState],
-        after: &Inventory,
-        plan: &Plan,
-    ) -> bool {
-        let content = |leaf: &CredentialState| {
-            (
-                leaf.cert().map(Cert::sha256),
-                leaf.key.present().map(|key| key.public),
-            )
-        };
-        let is_changed = |old: &CredentialState| {
-            let files = old.files().map(<[&Path; 2]>::from);
-            let is_planned = plan.phases.commit.iter().any(|commit| {
-                commit.credential == old.id
-                    || files.is_some_and(|files| files.contains(&commit.at.path()))
-            });
-            !is_planned
-                && after
-                    .credential(&old.id)
-                    .is_some_and(|new| content(new) != content(old))
-        };
-        let stopping = self
-            .reasons
-            .iter()
-            .filter(|reason| reason.concern == Concern::Node);
-        let mut blamed =
-            stopping.filter_map(|reason| before.iter().find(|leaf| leaf.id == reason.subject));
-        blamed.any(is_changed)
+/// As [`judge`], at the end of a run. The operator did not leave out a credential that another program has damaged since `before`.
+pub fn judge_run(
+    verification: &Verification,
+    (before, after): (Option<&Inventory>, &Inventory),
+    profile: &Profile,
+    plan: Option<&Plan>,
+) -> Verdict {
+    let mut verdict = judge(verification, after, profile, plan);
+    if let Some((before, plan)) = before.zip(plan) {
+        let reasons = verdict.reasons.iter();
+        let mut stopping = reasons.filter(|reason| reason.concern == Concern::Node);
+        verdict.achieved &=
+            !stopping.any(|reason| is_changed_by_others(&reason.subject, (before, after), plan));
     }
+    verdict
+}
+
+/// Whether the certificate, the key or the CA of a credential has changed, although the plan does not replace it.
+fn is_changed_by_others(id: &str, (before, after): (&Inventory, &Inventory), plan: &Plan) -> bool {
+    let Some((old, new)) = before.credential(id).zip(after.credential(id)) else {
+        return false;
+    };
+    let is_planned = |id: &str, files: &[&Path]| {
+        let mut commits = plan.phases.commit.iter();
+        commits.any(|commit| commit.credential == id || files.contains(&commit.at.path()))
+    };
+    let content = |leaf: &CredentialState| {
+        let key = leaf.key.present().map(|key| key.public);
+        (leaf.cert().map(Cert::sha256), key)
+    };
+    let files: Vec<&Path> = old
+        .files()
+        .into_iter()
+        .flat_map(<[&Path; 2]>::from)
+        .collect();
+    let has_other_ca = old.signed.present() != new.signed.present()
+        && (before.authority(&old.signer)).is_some_and(|ca| !is_planned(&ca.id, &[&ca.cert_path]));
+    !is_planned(id, &files) && (has_other_ca || content(old) != content(new))
 }
 
 /// Judges a node. `plan` is what a run had to achieve; `None` if nothing was asked for.

@@ -488,6 +488,7 @@ fn no_link_of_a_copied_tree_leads_a_named_path_out_of_it() {
             refused 'leads out of the copied files' backup restore "$link/$name" --yes
         done
         refused 'leads out of the copied files' plan --out root/dangling; refused 'leads out of the copied' ca export --out root/absolute/new
+        refused 'leads out of the copied files' backup create --to root/absolute/
         rk ca export --out root/inner/new; rk backup restore "root/../own/$name" --yes"#;
     with_stick("ext4", script);
 }
@@ -495,7 +496,9 @@ fn no_link_of_a_copied_tree_leads_a_named_path_out_of_it() {
 #[test]
 fn a_run_during_which_another_certificate_is_damaged_is_no_success() {
     let script = r#"rm "$pki/../admin.conf"; status=0; after_plan ': >"$pki/etcd/server.crt"' run >said 2>&1 || status=$?
-        [ $status = 7 ]; [ -s "$pki/../admin.conf" ]; rk run --yes"#;
+        [ $status = 7 ]; [ -s "$pki/../admin.conf" ]; rk run --yes; rm "$pki/../admin.conf"; status=0
+        rm key; after_plan 'cp "$pki/front-proxy-ca.crt" "$pki/etcd/ca.crt"; cp "$pki/front-proxy-ca.key" "$pki/etcd/ca.key"' run >said 2>&1 || status=$?
+        [ $status = 7 ]; [ -s "$pki/../admin.conf" ]"#;
     with_stick("ext4", script);
 }
 
@@ -503,6 +506,13 @@ fn a_run_during_which_another_certificate_is_damaged_is_no_success() {
 fn the_names_of_an_accounts_files_make_no_backup_unreadable() {
     let script = r#"mkdir "$pki/etcd/x" copies; (cd "$pki/etcd/x"; seq -f "%04g\"$(printf '{%.0s' $(seq 240))" 2200 | tr '\n' '\0' | xargs -0 touch)
         rk backup create --to copies; rk backup verify copies/*"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn countless_files_of_an_account_prevent_no_restore() {
+    let script = r#"mkdir "$pki/etcd/x" copies; chown 998 "$pki/etcd/x"; (cd "$pki/etcd/x"; seq -f "%05g$(printf '\001%.0s' $(seq 240))" 12000 | xargs mkdir)
+        rk backup create --to copies >said; rm -r "$pki/etcd/x" "$pki/apiserver.crt"; rk backup restore copies/* --yes; [ -s "$pki/apiserver.crt" ]"#;
     with_stick("ext4", script);
 }
 
@@ -560,9 +570,12 @@ fn a_restore_names_the_files_of_users_that_it_leaves_out() {
 }
 
 #[test]
-fn a_certificate_without_a_requested_name_is_no_answer() {
-    let script = r#"rk csr generate --all --only apiserver --key reuse --san new.example.test --out requests; cp "$pki/apiserver.crt" requests
-        refused 'lacks a requested name' csr sign requests --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key""#;
+fn the_installed_certificate_is_no_answer_to_a_request_with_its_key() {
+    let script = r#"rk run --all --only apiserver --yes; rk csr generate --all --only apiserver --key reuse --san new.example.test --out requests; cp "$pki/apiserver.crt" requests
+        refused 'lacks a requested name' csr sign requests --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+        rm -r requests; export RESCUE_KIT_NOW="$(date -u -d '300 days' +%FT%TZ)"
+        rk csr generate --all --only apiserver --key reuse --out requests; cp "$pki/apiserver.crt" requests
+        refused 'is older than the request' csr sign requests --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key""#;
     with_stick("ext4", script);
 }
 
@@ -851,7 +864,8 @@ fn another_signature_of_the_installed_certificate_is_no_renewal() {
 fn the_installed_certificate_of_a_ca_does_not_prevent_its_renewal() {
     let script = r"rk ca export --out old; cp -r old stick
         refused 'is the installed one, which is due' run --ca-from stick/old --renew-before 20y --yes
-        refused 'is the installed one, which is due' run --ca-from old --ca renew --renew-before 20y --yes";
+        refused 'is the installed one, which is due' run --ca-from old --ca renew --renew-before 20y --yes
+        rk --now $(date -u -d '3630 days' +%FT%TZ) run --ca-from old --ca renew --renew-before 7d --yes";
     with_stick("ext4", script);
 }
 

@@ -39,6 +39,8 @@ fn leaving(root: &Path, path: &Path) -> Option<PathBuf> {
     let leaves = |link: &&Path| {
         link.is_symlink() && link.parent().is_some_and(is_inside) && !is_inside(link)
     };
+    // With a slash at its end, the name of a link means its target.
+    let path: PathBuf = path.components().collect();
     path.ancestors().find(leaves).map(Path::to_path_buf)
 }
 

@@ -382,6 +382,9 @@ impl Signing<'_> {
             None => "which another CA signed",
             Some(leaf) if leaf.not_after <= self.now => "which has expired",
             // With `--key reuse`, the certificate that the node has can lie there.
+            Some(leaf) if leaf.not_before.plus(SKEW) < folder.manifest.at.backdated() => {
+                "which is older than the request"
+            },
             Some(leaf) if entry.asks.sans.iter().any(|san| !leaf.sans.contains(san)) => {
                 "which lacks a requested name"
             },
