@@ -1,6 +1,5 @@
 """`scripts/bench --against BINARY`: times each command that works on files with two binaries, alternately."""
 
-import hashlib
 import os
 import shlex
 import shutil
@@ -31,7 +30,8 @@ CASES = [
     ("expired", ["inspect --output json"]),
     ("expired", ["plan"]),
     ("expired", [RUN]),
-    ("expired", ["plan --out plan.json", "apply plan.json --yes --sha256 DIGEST"]),
+    # With its state inside, a copy needs `--sha256`, which earlier builds do not know.
+    ("expired", ["plan --out plan.json --state-dir HERE/state", "apply plan.json --yes --state-dir HERE/state"]),
     ("expired", [RUN, "rollback --yes"]),
     ("expired", [RUN, "verify"]),
     ("expired", [RUN, "runs list"]),
@@ -109,8 +109,7 @@ def timed(binary, prepared, line, here):
 
 
 def call(binary, line, here):
-    if "DIGEST" in line:
-        line = line.replace("DIGEST", hashlib.sha256((here / "plan.json").read_bytes()).hexdigest())
+    line = line.replace("HERE", shlex.quote(str(here)))
     words = [next(here.glob(word)) if "*" in word else word for word in shlex.split(line)]
     environment = {"HOME": str(here), "RESCUE_KIT_ROOT": str(here / "root"), "PATH": os.defpath}
     begin = time.perf_counter()
