@@ -18,7 +18,7 @@ use crate::ops::failure::RescueError;
 use crate::ops::ledger::read as read_ledger;
 use crate::ops::runs;
 use crate::ops::target::Target;
-use crate::pki::name::{printable, printable_path};
+use crate::pki::name::{printable, printable_path, word};
 use crate::plan::step::StepId;
 use crate::report::audit;
 use crate::report::ledger;
@@ -239,6 +239,13 @@ fn pack(context: &Context, name: Option<&str>, sign_key: Option<&Path>) -> Resul
     target.disk.refuse_root_of_user()?;
     let run = open(&target, name)?;
     execution::refuse_signing_for_copy(&target, sign_key)?;
+    // The report and the cause in the statement depend on the layout, which a copied tree can have changed since.
+    if run.plan.profile != target.profile.name {
+        let (then, now) = (word(&run.plan.profile), word(&target.profile.name));
+        let text = format!("the run had the layout {then}, and these files now have {now}");
+        let hint = "name the layout of the run: --profile NAME|FILE";
+        return Err(Failure::new(Exit::Refused, text, hint));
+    }
     let key = execution::audit_key(context, sign_key)?;
     let written = audit::write(&run, &target.profile, key.as_ref())?;
     execution::warn_of_copied_records(&target);

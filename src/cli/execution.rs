@@ -277,7 +277,7 @@ pub(super) fn refuse_signing_on_foreign_disk(
     if key.is_none() || !target.has_copied_state() {
         return Ok(());
     }
-    config::foreign(target.state.root())?.map_or(Ok(()), |place| {
+    config::foreign(&runs::place_on_host(target)?)?.map_or(Ok(()), |place| {
         let text = format!("{place}, so the records that your key signs could be exchanged");
         Err(Failure::new(Exit::Refused, text, WITHOUT_KEY))
     })

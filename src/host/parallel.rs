@@ -2,8 +2,12 @@
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::thread;
+
+/// Each question for them reads the limits of the control group.
+static CORES: LazyLock<usize> =
+    LazyLock::new(|| thread::available_parallelism().map_or(1, usize::from));
 
 /// Calls `work` for each item, with `per_core` threads a core; more than one helps where the work waits for the file system,
 /// and with none the caller does all.
@@ -30,7 +34,7 @@ pub fn each<'a, T: Sync, R: Send, E: Send>(
     };
     let threads = match (per_core, items.len()) {
         (0, _) | (_, 0 | 1) => 0,
-        (_, most) => most.min(per_core * thread::available_parallelism().map_or(1, usize::from)),
+        (_, most) => most.min(per_core * *CORES),
     };
     let mut done = thread::scope(|scope| {
         let others: Vec<_> = (0..threads)

@@ -287,6 +287,17 @@ pub fn prune(target: &Target, keep: usize) -> Result<Pruned, RunError> {
     Ok(result)
 }
 
+/// The directory of the runs as this machine names it, or the last directory on the way to it that exists.
+pub fn place_on_host(target: &Target) -> Result<PathBuf, StoreError> {
+    let root = target.state.root();
+    for path in runs_dir(target).ancestors() {
+        if let Some(real) = target.state.real_path(path)? {
+            return Ok(root.join(real.strip_prefix("/").unwrap_or(&real)));
+        }
+    }
+    Ok(root.to_path_buf())
+}
+
 fn runs_dir(target: &Target) -> PathBuf {
     target.look.state_dir.join("runs")
 }

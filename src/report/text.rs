@@ -190,7 +190,9 @@ fn switches(policy: &Policy) -> String {
     let given = given.iter().filter(|(is_given, _)| *is_given);
     let mut given: String = given.map(|(_, flag)| *flag).collect();
     let requests = policy.approve_requests.iter();
-    given.extend(requests.map(|uid| format!(" --approve-request {}", word(uid))));
+    // Name by name, so that none is cut off.
+    let names = |request: &String| request.split(',').map(word).collect::<Vec<_>>().join(",");
+    given.extend(requests.map(|request| format!(" --approve-request {}", names(request))));
     if given.is_empty() {
         return given;
     }

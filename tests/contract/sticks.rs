@@ -475,6 +475,8 @@ fn a_copied_tree_does_not_say_that_a_plan_was_applied() {
 fn the_operators_key_signs_no_records_on_a_stick() {
     let script = r"ssh-keygen -q -t ed25519 -N '' -f key; cp -a root stick; set -- --root stick/root run --all --yes
         refused 'could be exchanged' $@ --sign-key key; rk $@ --sign-key key --state-dir $PWD/state
+        mkdir -p stick/state root/var/lib/rescue-kit; mount --bind stick/state root/var/lib/rescue-kit
+        refused 'could be exchanged' run --all --yes --sign-key key
         rk $@; rk --root stick/root audit pack 2>&1 | grep -q '^warning: the audit repeats'";
     with_stick("ext4", script);
 }
@@ -490,6 +492,24 @@ fn no_link_of_a_copied_tree_leads_a_named_path_out_of_it() {
         refused 'leads out of the copied files' plan --out root/dangling; refused 'leads out of the copied' ca export --out root/absolute/new
         refused 'leads out of the copied files' backup create --to root/absolute/
         rk ca export --out root/inner/new; rk backup restore "root/../own/$name" --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_directory_that_is_too_deep_for_realpath_hides_no_link() {
+    let script = r#"deep=$(printf '%0200d/' $(seq 12)); mkdir -p root/$deep; ln -s $deep root/a; mkdir -p root/a/$deep; ln -s $deep root/a/b
+        ln -s / root/a/b/out; ln -s a/b/out root/link; mkdir own; ln -s "$pki/ca.key" root/a/b/key; ln -s ../a/b/key root/etc/ca.key
+        refused 'too long' backup create --to "root/link$PWD/own"; refused 'too long' --root root/link inspect
+        rk csr generate --all --only apiserver --out requests; unset RESCUE_KIT_ROOT
+        refused 'too long' csr sign requests --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key root/etc/ca.key"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn an_audit_is_not_packed_again_for_another_layout() {
+    let script = r"export RESCUE_KIT_STATE_DIR=$PWD/state; rk run --all --yes; cp state/roots/*/runs/*/audit.tar.gz before
+        mkdir -p root/var/lib/rancher/k3s/server/tls; refused 'the run had the layout kubeadm' audit pack
+        rk audit pack --profile kubeadm; cmp before state/roots/*/runs/*/audit.tar.gz";
     with_stick("ext4", script);
 }
 

@@ -4,6 +4,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
+use rustix::io::Errno;
 
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
@@ -12,12 +13,37 @@ use crate::pki::name::quoted_path;
 
 /// Refuses every path among the arguments that a link of the tree leads out of it. The state directory is opened inside of the tree.
 pub fn refuse_leaving(root: &Path, matches: &ArgMatches) -> Result<(), Failure> {
-    let ids = matches.ids().map(clap::Id::as_str);
-    let ids = ids.filter(|id| !["root", "state_dir"].contains(id));
-    let mut paths = ids
-        .filter_map(|id| matches.try_get_many::<PathBuf>(id).ok()?)
-        .flatten();
-    if let Some(link) = paths.find_map(|path| leaving(root, &absolute(path))) {
+    if absolute(root) == Path::new("/") {
+        return Ok(());
+    }
+    for id in matches.ids().map(clap::Id::as_str) {
+        let paths = matches.try_get_many::<PathBuf>(id).ok().flatten();
+        for path in paths.into_iter().flatten() {
+            refuse_too_deep(path)?;
+            if !["root", "state_dir"].contains(&id) {
+                refuse_link(root, path)?;
+            }
+        }
+    }
+    let inner = matches.subcommand();
+    inner.map_or(Ok(()), |(_, inner)| refuse_leaving(root, inner))
+}
+
+/// Refuses a path whose links pass a directory with more than `PATH_MAX` bytes. The kernel follows it, but `realpath` cannot say where to.
+pub fn refuse_too_deep(path: &Path) -> Result<(), Failure> {
+    match path.canonicalize() {
+        Err(error) if error.raw_os_error() == Some(Errno::NAMETOOLONG.raw_os_error()) => {
+            let text = format!("{} leads to a path that is too long", path.display());
+            let hint =
+                "somebody may have prepared its links; name the file or directory without them";
+            Err(Failure::new(Exit::Refused, text, hint))
+        },
+        _ => Ok(()),
+    }
+}
+
+fn refuse_link(root: &Path, path: &Path) -> Result<(), Failure> {
+    if let Some(link) = leaving(root, &absolute(path)) {
         let text = format!(
             "{} is a link that leads out of the copied files, or nowhere",
             link.display()
@@ -28,8 +54,7 @@ pub fn refuse_leaving(root: &Path, matches: &ArgMatches) -> Result<(), Failure> 
         );
         return Err(Failure::new(Exit::Refused, text, hint));
     }
-    let inner = matches.subcommand();
-    inner.map_or(Ok(()), |(_, inner)| refuse_leaving(root, inner))
+    Ok(())
 }
 
 /// The link below `root` by which an absolute path leaves it.

@@ -63,6 +63,7 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
 
 /// In `/mnt/disk/etc/...`, a link of that node could lead to the CA of this machine.
 fn refuse_link_out_of_tree(path: &Path) -> Result<(), Failure> {
+    config::links::refuse_too_deep(path)?;
     let (Ok(at), Ok(real)) = (std::path::absolute(path), path.canonicalize()) else {
         return Ok(());
     };

@@ -84,6 +84,7 @@ fn take_up(
     let done = execution::with_options(&context, &Keeping::default(), 0, |options| {
         rescue::resume_or_roll_back(target, name, way, options)
     })??;
+    execution::warn_of_copied_records(target);
     Ok(show(&context, &done))
 }
 
