@@ -65,7 +65,7 @@
     - name: Rescue
       rescue_kit.node.rescue_kit:
         command: run
-        flags: "{{ rescue_kit_all_flags | combine({'ca_from': '.'} if rescue_kit_cas else {}) }}"
+        flags: "{{ rescue_kit_all_flags | combine({'ca_from': '.'} if rescue_kit_takes_cas else {}) }}"
         files: "{{ rescue_kit_cas }}"
         unchecked: "{{ rescue_kit_unchecked_cas }}"
       when: rescue_kit_plans is not defined

@@ -32,8 +32,8 @@ const MANIFEST: &str = "manifest.json";
 /// The most JSON objects in a manifest. Each takes some hundred bytes of memory, however short it is.
 const MOST_OBJECTS: usize = 5 * archive::MAX_ENTRIES;
 
-/// How many bytes the files of other accounts may add to the plan of a restore, which is refused if it is too large. That is enough for
-/// etcd's certificates of 5,000 nodes.
+/// How many bytes the files of other accounts may add to the plan of a restore, which is refused if it is too large. A quarter of their
+/// content counts, too: a restore needs room for sparse files. That is enough for etcd's certificates of 3,000 nodes.
 const MOST_OF_ACCOUNTS: usize = 10 << 20;
 
 /// How many levels of directories to include.
@@ -386,6 +386,10 @@ impl<'a> Collector<'a> {
                         .into());
                     }
                     self.files.insert(entry_name(place), bytes);
+                }
+                if ![0, self.owner].contains(&version.meta.uid) {
+                    self.of_accounts +=
+                        usize::try_from(version.size / 4).unwrap_or(MOST_OF_ACCOUNTS);
                 }
                 self.count_attributes(&version.meta.attributes);
                 self.entries.insert(place.clone(), version);

@@ -3,7 +3,7 @@
 //! Each line is a JSON object with the digest of the line before. The intent of a step is on disk before the step begins, its
 //! outcome afterwards. Run, resume and rollback are the same loop over the pure function [`next`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -353,7 +353,8 @@ fn forward(plan: &Plan, log: &[Record]) -> NextStep {
     if staged(log).is_none() && !phases.commit.is_empty() {
         return NextStep::Stage;
     }
-    let to_replace = phases.commit.iter().find(|step| !is_placed(log, step.id));
+    let placed = all_placed(log);
+    let to_replace = phases.commit.iter().find(|step| !placed.contains(&step.id));
     // If all files are replaced and the restarts began, the units need not stop again.
     let begun = phases.converge.iter().any(|step| is_placed(log, step.id));
     let mut holds = phases.hold.iter();
@@ -377,8 +378,8 @@ fn forward(plan: &Plan, log: &[Record]) -> NextStep {
 /// Restores the files while the kubelet is stopped, then makes the restarted components use them again.
 fn back(plan: &Plan, log: &[Record]) -> NextStep {
     let phases = &plan.phases;
-    let mut placed = phases.commit.iter().rev();
-    if let Some(commit) = placed.find(|step| is_placed(log, step.id)) {
+    let (placed, mut commits) = (all_placed(log), phases.commit.iter().rev());
+    if let Some(commit) = commits.find(|step| placed.contains(&step.id)) {
         let unheld = phases.hold.iter().find(|step| !is_held(plan, log, step.id));
         if let Some(hold) = unheld {
             return NextStep::Hold(hold.id, Direction::Forward);
@@ -484,6 +485,25 @@ pub fn is_placed(log: &[Record], id: StepId) -> bool {
             && *step == id
         {
             placed = *way == Direction::Forward;
+        }
+    }
+    placed
+}
+
+/// All steps that are done and not undone. A restore can have thousands.
+fn all_placed(log: &[Record]) -> BTreeSet<StepId> {
+    let mut placed = BTreeSet::new();
+    for record in log {
+        if let Body::Outcome {
+            step,
+            way,
+            result: Ok(_),
+        } = &record.body
+        {
+            match way {
+                Direction::Forward => placed.insert(*step),
+                Direction::Back => placed.remove(step),
+            };
         }
     }
     placed

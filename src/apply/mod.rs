@@ -11,6 +11,7 @@ pub mod run_dir;
 mod stage;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Instant;
 
 use crate::apply::journal::{Body, Content, Direction, Evidence, NextStep, RunEnd};
@@ -463,17 +464,11 @@ fn make_parents(run: &Run, context: &ApplyContext, commit: &Commit) -> Result<()
             .get(directory)
             .copied()
             .unwrap_or(0o755);
-        context.disk.make_directory(directory.as_ref(), bits)?;
-        // Before it gets its group, which would have all rights of the ACL's mask.
-        if let Some(attributes) = run.plan.attributes.get(directory) {
-            context
-                .disk
-                .set_directory_attributes(directory.as_ref(), attributes)?;
-        }
-        if let Some(owner) = run.plan.owners.get(directory) {
-            context
-                .disk
-                .give_empty_directory(directory.as_ref(), *owner)?;
+        let (disk, path) = (context.disk, Path::new(directory));
+        let owner = run.plan.owners.get(directory).copied();
+        match (owner, run.plan.attributes.get(directory)) {
+            (None, None) => disk.make_directory(path, bits).map(drop)?,
+            (owner, attributes) => disk.make_directory_for(path, (bits, owner), attributes)?,
         }
     }
     Ok(())

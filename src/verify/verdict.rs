@@ -2,6 +2,7 @@
 //!
 //! Every command that ends with a word about the node takes it from here.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::Serialize;
@@ -10,10 +11,9 @@ use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{self, Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
 use crate::node::facts::{UNUSABLE, UNUSABLE_SIGNER};
-use crate::node::inventory::{AuthorityState, CredentialState, Inventory, Scope};
+use crate::node::inventory::{AuthorityState, Inventory, Scope};
 use crate::node::live_state::{Check, CheckKind, Obstacle, ObstacleKind, Outcome};
 use crate::node::profile::Profile;
-use crate::pki::cert::Cert;
 use crate::plan::Plan;
 use crate::plan::step::Slot;
 use crate::verify::Verification;
@@ -67,7 +67,8 @@ pub enum Concern {
     Unseen,
 }
 
-/// As [`judge`], at the end of a run. The operator did not leave out a credential that another program has damaged since `before`.
+/// As [`judge`], at the end of a run. The operator did not leave out a certificate whose files were in order `before` it: another program
+/// has damaged them since.
 pub fn judge_run(
     verification: &Verification,
     (before, after): (Option<&Inventory>, &Inventory),
@@ -75,36 +76,22 @@ pub fn judge_run(
     plan: Option<&Plan>,
 ) -> Verdict {
     let mut verdict = judge(verification, after, profile, plan);
-    if let Some((before, plan)) = before.zip(plan) {
-        let reasons = verdict.reasons.iter();
-        let mut stopping = reasons.filter(|reason| reason.concern == Concern::Node);
-        verdict.achieved &=
-            !stopping.any(|reason| is_changed_by_others(&reason.subject, (before, after), plan));
+    if let Some((before, plan)) = before
+        .zip(plan)
+        .filter(|_| verdict.word == Word::DoesNotWork)
+    {
+        let (then, now) = (broken(&super::verify(before)), broken(verification));
+        verdict.achieved &= !now.difference(&then).any(|id| plan.policy.selects(id));
     }
     verdict
 }
 
-/// Whether the certificate, the key or the CA of a credential has changed, although the plan does not replace it.
-fn is_changed_by_others(id: &str, (before, after): (&Inventory, &Inventory), plan: &Plan) -> bool {
-    let Some((old, new)) = before.credential(id).zip(after.credential(id)) else {
-        return false;
-    };
-    let is_planned = |id: &str, files: &[&Path]| {
-        let mut commits = plan.phases.commit.iter();
-        commits.any(|commit| commit.credential == id || files.contains(&commit.at.path()))
-    };
-    let content = |leaf: &CredentialState| {
-        let key = leaf.key.present().map(|key| key.public);
-        (leaf.cert().map(Cert::sha256), key)
-    };
-    let files: Vec<&Path> = old
-        .files()
-        .into_iter()
-        .flat_map(<[&Path; 2]>::from)
-        .collect();
-    let has_other_ca = old.signed.present() != new.signed.present()
-        && (before.authority(&old.signer)).is_some_and(|ca| !is_planned(&ca.id, &[&ca.cert_path]));
-    !is_planned(id, &files) && (has_other_ca || content(old) != content(new))
+/// The ids whose files fail a check.
+fn broken(verification: &Verification) -> BTreeSet<String> {
+    let checks = verification.checks.iter();
+    let failed = checks
+        .filter(|check| check.kind.is_of_files() && matches!(check.outcome, Outcome::Fail(_)));
+    failed.map(|check| check.subject.clone()).collect()
 }
 
 /// Judges a node. `plan` is what a run had to achieve; `None` if nothing was asked for.

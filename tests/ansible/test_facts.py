@@ -21,6 +21,16 @@ EXPORT = """
     - debug: {msg: "unchecked: {{ rescue_kit_unchecked_cas | join(' ') }}."}
     - debug: {msg: "signer {{ rescue_kit_first }}, ca of {{ rescue_kit_cas['ca.crt'] }}, etcd-ca of {{ rescue_kit_cas['etcd-ca.crt'] }}"}
 """
+ONLY_ETCD = """
+- hosts: e1
+  gather_facts: false
+  tasks:
+    - set_fact: {rescue_kit_exported: {files: {etcd-ca.crt: e1}}}
+- hosts: "{{ asked | default('all') }}"
+  gather_facts: false
+  tasks:
+    - debug: {msg: "takes them: {{ rescue_kit_takes_cas }}"}
+"""
 
 
 class Names(unittest.TestCase):
@@ -47,6 +57,7 @@ class EtcdMachines(unittest.TestCase):
             shutil.copytree(COLLECTION, f"{home}/ansible_collections/rescue_kit/node")
             pathlib.Path(home, "hosts.ini").write_text(self.HOSTS)
             pathlib.Path(home, "ansible_collections/rescue_kit/node/playbooks/export.yml").write_text(EXPORT)
+            pathlib.Path(home, "ansible_collections/rescue_kit/node/playbooks/only_etcd.yml").write_text(ONLY_ETCD)
             settings = {"ANSIBLE_COLLECTIONS_PATH": home, "HOME": home, "LC_ALL": "C.UTF-8", "PATH": os.environ["PATH"]}
             words = ["ansible-playbook", "-i", "hosts.ini", *words]
             return subprocess.run(words, cwd=home, env=settings, input="", capture_output=True, text=True, check=False).stdout
@@ -61,6 +72,13 @@ class EtcdMachines(unittest.TestCase):
 
     def test_what_only_one_says_is_unchecked(self):
         self.assertIn("unchecked: etcd-ca.crt.", self.play("rescue_kit.node.export"))
+
+    def test_one_does_not_replace_the_cas_that_the_operator_names(self):
+        self.assertIn("takes them: True", self.play("rescue_kit.node.only_etcd"))
+        self.assertIn("takes them: False", self.play("rescue_kit.node.only_etcd", "-e", '{"rescue_kit_flags": {"ca_from": "/root/cas"}}'))
+
+    def test_one_that_is_left_out_says_nothing(self):
+        self.assertIn("takes them: False", self.play("rescue_kit.node.only_etcd", "-e", "asked=cp1"))
 
     def test_one_sends_no_name_that_other_nodes_refuse(self):
         self.assertIn('"2 files"', self.play("rescue_kit.node.export", "-e", "odd=yes"))

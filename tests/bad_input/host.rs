@@ -767,6 +767,7 @@ fn a_link_of_an_account_does_not_pass_a_directory_that_is_closed_to_it() {
         (750, 0, false),
         (750, 997, false),
         (750, 998, true),
+        (705, 997, false),
     ] {
         let node = Node::real("p256", "expired");
         let script = format!(

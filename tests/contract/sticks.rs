@@ -517,8 +517,12 @@ fn an_audit_is_not_packed_again_for_another_layout() {
 fn a_run_during_which_another_certificate_is_damaged_is_no_success() {
     let script = r#"rm "$pki/../admin.conf"; status=0; after_plan ': >"$pki/etcd/server.crt"' run >said 2>&1 || status=$?
         [ $status = 7 ]; [ -s "$pki/../admin.conf" ]; rk run --yes; rm "$pki/../admin.conf"; status=0
-        rm key; after_plan 'cp "$pki/front-proxy-ca.crt" "$pki/etcd/ca.crt"; cp "$pki/front-proxy-ca.key" "$pki/etcd/ca.key"' run >said 2>&1 || status=$?
-        [ $status = 7 ]; [ -s "$pki/../admin.conf" ]"#;
+        rm key; cp "$pki"/etcd/ca.* ~; after_plan 'cp "$pki/front-proxy-ca.crt" "$pki/etcd/ca.crt"; cp "$pki/front-proxy-ca.key" "$pki/etcd/ca.key"' run >said 2>&1 || status=$?
+        [ $status = 7 ]; [ -s "$pki/../admin.conf" ]; cp ~/ca.* "$pki/etcd"; rm key "$pki/../admin.conf"; status=0
+        openssl x509 -in "$pki/etcd/ca.crt" -key "$pki/etcd/ca.key" -preserve_dates -out limited -extfile /dev/stdin <<END
+nameConstraints=critical,permitted;DNS:other.test
+END
+        after_plan 'cp limited "$pki/etcd/ca.crt"' run >said 2>&1 || status=$?; [ $status = 7 ]"#;
     with_stick("ext4", script);
 }
 
@@ -533,6 +537,24 @@ fn the_names_of_an_accounts_files_make_no_backup_unreadable() {
 fn countless_files_of_an_account_prevent_no_restore() {
     let script = r#"mkdir "$pki/etcd/x" copies; chown 998 "$pki/etcd/x"; (cd "$pki/etcd/x"; seq -f "%05g$(printf '\001%.0s' $(seq 240))" 12000 | xargs mkdir)
         rk backup create --to copies >said; rm -r "$pki/etcd/x" "$pki/apiserver.crt"; rk backup restore copies/* --yes; [ -s "$pki/apiserver.crt" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn sparse_files_of_an_account_fill_no_disk_in_a_restore() {
+    let script = r#"cp -a root stick; export RESCUE_KIT_ROOT=$PWD/stick/root; pki=$RESCUE_KIT_ROOT/etc/kubernetes/pki
+        mkdir "$pki/etcd/x" copies; (cd "$pki/etcd/x"; truncate --size 8M $(seq 20)); chown -R 998 "$pki/etcd/x"
+        ssh-keygen -q -t ed25519 -N '' -f key; rk backup create --to copies --encrypt-to key.pub >said; rm -r "$pki/etcd/x" "$pki/ca.key"
+        rk --profile kubeadm backup restore copies/* --identity key --sha256 "$(cat copies/* | sha256sum | cut -c 1-64)" --yes; [ -s "$pki/ca.key" ]"#;
+    with_stick("ext4", script);
+}
+
+/// With a file of the account in it, the directory would stay root's, and open to the account.
+#[test]
+fn a_restored_directory_is_closed_until_it_has_its_owner() {
+    let script = r#"mkdir "$pki/etcd/x" copies; echo a >"$pki/etcd/x/a"; chown -R 998 "$pki/etcd/x"; chmod 775 "$pki/etcd/x"
+        rk backup create --to copies; rm -r "$pki/etcd/x"; strace -f -o calls -e mkdirat "$binary" backup restore copies/* --yes
+        grep -q '"x", 0700' calls; [ "$(stat -c %u:%a "$pki/etcd/x")" = 998:775 ]"#;
     with_stick("ext4", script);
 }
 

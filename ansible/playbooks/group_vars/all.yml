@@ -17,10 +17,12 @@ rescue_kit_first_path: >-
   {%- set usual = '/usr/local/sbin/rescue-kit' -%}
   {%- set is_of_play = rescue_kit_path | default(usual) != hostvars[inventory_hostname].rescue_kit_path | default(usual) -%}
   {{ rescue_kit_path if is_of_play else hostvars[rescue_kit_first].rescue_kit_path | default(usual) }}
+# The control planes of this play. One that `--limit` leaves out still has the cached facts that it chose.
+rescue_kit_asked: "{{ groups.control_planes | select('in', ansible_play_hosts_all) | list }}"
 # The CA certificates that control planes renewed, if `rescue_kit_flags` has `ca: renew`. A machine of etcd speaks for etcd's CAs only.
 rescue_kit_cas: >-
   {%- set found = namespace(files={}) -%}
-  {%- for host in groups.control_planes if hostvars[host].rescue_kit_exported.files is defined -%}
+  {%- for host in rescue_kit_asked if hostvars[host].rescue_kit_exported.files is defined -%}
   {%- set files = hostvars[host].rescue_kit_exported.files | dict2items -%}
   {%- set names = '(?s)etcd-[a-z-]{1,40}[.]crt(?!.)' if host in rescue_kit_etcd_only else '' -%}
   {%- set found.files = files | selectattr('key', 'match', names) | items2dict | combine(found.files) -%}
@@ -29,10 +31,12 @@ rescue_kit_cas: >-
 # The names of those for which only a machine of etcd speaks.
 rescue_kit_unchecked_cas: >-
   {%- set found = namespace(files=rescue_kit_cas | dict2items) -%}
-  {%- for host in groups.control_planes if host not in rescue_kit_etcd_only and hostvars[host].rescue_kit_exported.files is defined -%}
+  {%- for host in rescue_kit_asked if host not in rescue_kit_etcd_only and hostvars[host].rescue_kit_exported.files is defined -%}
   {%- set found.files = found.files | reject('in', hostvars[host].rescue_kit_exported.files | dict2items) | list -%}
   {%- endfor -%}
   {{ found.files | map(attribute='key') | list }}
+# Whether a control plane gets them. Those of a machine of etcd alone do not replace the operator's `ca_from`.
+rescue_kit_takes_cas: "{{ rescue_kit_cas | length > (rescue_kit_unchecked_cas | length if 'ca_from' in rescue_kit_all_flags else 0) }}"
 # The plan of this host, below the directory in which Ansible was started.
 rescue_kit_plan: "{{ [lookup('ansible.builtin.env', 'PWD'), rescue_kit_plans | default('plans'), inventory_hostname ~ '.json'] | path_join }}"
 # For the playbook `rotate`: where the new keys are until the rotation ends, and what of them is public.

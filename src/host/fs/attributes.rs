@@ -24,10 +24,18 @@ const NOT_COPIED: [&str; 5] = [
 /// The most bytes in all attributes of a file. Some file systems let a user store hundreds of megabytes there.
 const MOST_BYTES: usize = 128 << 10;
 
-/// The most bytes in the attributes of another account's file with which its default ACL and those of the namespace `user` are kept. The
+/// The most bytes in the attributes of another account's file with which more than [`ALWAYS_KEPT`] are kept. The
 /// smallest block of ext4 may take more in one order only, or not twice, as a new directory inherits a default ACL. The account could so
 /// make every restore and rollback fail.
 const MOST_OF_ACCOUNT: usize = 480;
+
+/// Who may use a file, and what only root can set.
+const ALWAYS_KEPT: [&str; 4] = [
+    "system.posix_acl_access",
+    "system.nfs4_acl",
+    "security.",
+    "trusted.",
+];
 
 /// What ext4 needs for an attribute besides its name and value, at most.
 const OVERHEAD: usize = 24;
@@ -76,7 +84,7 @@ pub(super) fn read_with(
     }
     if size > MOST_OF_ACCOUNT && ![0, geteuid().as_raw()].contains(&rustix::fs::fstat(file)?.st_uid)
     {
-        found.retain(|name, _| !name.starts_with("user.") && name != "system.posix_acl_default");
+        found.retain(|name, _| ALWAYS_KEPT.iter().any(|kept| name.starts_with(kept)));
     }
     Ok(found)
 }

@@ -113,38 +113,39 @@ impl Disk {
         attributes::read_with(open.as_fd(), "system.posix_acl_").map_err(failed!(Read, directory))
     }
 
-    /// Gives them to a new directory. One with files stays as it is.
-    pub fn set_directory_attributes(
+    /// Creates a directory with an owner or ACLs. It is closed until it has them: another user could otherwise make a file there, and a
+    /// directory with files stays as it is, because that user may have moved it there.
+    pub fn make_directory_for(
         &self,
         directory: &Path,
-        wanted: &BTreeMap<String, String>,
+        (mode, owner): (u32, Option<(u32, u32)>),
+        wanted: Option<&BTreeMap<String, String>>,
     ) -> Result<(), StoreError> {
+        self.make_directory(directory, 0o700)?;
         let open = self.open_directory(directory)?;
         if !entries(&open, directory)?.is_empty() {
             return Ok(());
         }
-        attributes::set(&open, wanted).map_err(|error| error.of(directory.to_path_buf()))?;
-        sync_directory(open.as_fd(), directory)
-    }
-
-    /// Sets user and group of a new directory. One with files stays as it is: another user may have moved it there.
-    pub fn give_empty_directory(
-        &self,
-        directory: &Path,
-        (uid, gid): (u32, u32),
-    ) -> Result<(), StoreError> {
-        let open = self.open_directory(directory)?;
-        if [uid, gid].contains(&u32::MAX) || !entries(&open, directory)?.is_empty() {
-            return Ok(());
+        if let Some((uid, gid)) = owner.filter(|(uid, gid)| ![uid, gid].contains(&&u32::MAX)) {
+            let (user, group) = (Uid::from_raw(uid), Gid::from_raw(gid));
+            let given = retry(|| rustix::fs::fchown(&open, Some(user), Some(group)));
+            given.map_err(|error| StoreError::Owner {
+                path: directory.to_path_buf(),
+                uid,
+                gid,
+                source: error.into(),
+            })?;
         }
-        let given =
-            retry(|| rustix::fs::fchown(&open, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid))));
-        given.map_err(|error| StoreError::Owner {
-            path: directory.to_path_buf(),
-            uid,
-            gid,
-            source: error.into(),
-        })?;
+        if let Some(wanted) = wanted {
+            attributes::set(&open, wanted).map_err(|error| error.of(directory.to_path_buf()))?;
+        }
+        // As `mkdir`, which sets no set-ID bits, and lets a directory inherit that of the group.
+        let inherited = rustix::fs::fstat(&open)
+            .map_err(failed!(Read, directory))?
+            .st_mode
+            & 0o2000;
+        let mode = Mode::from_raw_mode(mode & 0o1777 | inherited);
+        retry(|| rustix::fs::fchmod(&open, mode)).map_err(failed!(MakeDirectory, directory))?;
         sync_directory(open.as_fd(), directory)
     }
 

@@ -105,12 +105,12 @@ pub(super) fn confined(
         // to be one of his.
         let is_open = |directory| {
             rustix::fs::fstat(directory).is_ok_and(|stat| {
-                let search = if stat.st_gid == gid && gid != 0 {
-                    0o011
-                } else {
-                    0o001
+                let search = match stat.st_gid {
+                    0 => 0o001,
+                    group if group == gid => 0o010,
+                    _ => 0o011,
                 };
-                stat.st_uid == uid || stat.st_mode & search != 0
+                stat.st_uid == uid || stat.st_mode & search == search
             })
         };
         if is_by_process || !inside.clone().all(is_open) || !inside.chain([root]).any(is_his) {
