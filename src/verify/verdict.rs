@@ -67,8 +67,8 @@ pub enum Concern {
     Unseen,
 }
 
-/// As [`judge`], at the end of a run. The operator did not leave out a certificate whose files were in order `before` it: another program
-/// has damaged them since.
+/// As [`judge`], at the end of a run. The operator did not leave out a certificate that was in order `before` it, and whose files
+/// another program has changed since.
 pub fn judge_run(
     verification: &Verification,
     (before, after): (Option<&Inventory>, &Inventory),
@@ -81,9 +81,29 @@ pub fn judge_run(
         .filter(|_| verdict.word == Word::DoesNotWork)
     {
         let (then, now) = (broken(&super::verify(before)), broken(verification));
-        verdict.achieved &= !now.difference(&then).any(|id| plan.policy.selects(id));
+        let mut newly = now.difference(&then);
+        verdict.achieved &= !newly.any(|id| is_changed_by_others(id, (before, after), plan));
     }
     verdict
+}
+
+/// Whether the files of a certificate or of its CA have changed, although the plan replaces neither.
+fn is_changed_by_others(id: &str, (before, after): (&Inventory, &Inventory), plan: &Plan) -> bool {
+    let leaf = before.credential(id);
+    let ca = before.authority(leaf.map_or(id, |leaf| &leaf.signer));
+    let of_leaf = leaf.map(|leaf| {
+        let files = leaf.files().into_iter().flat_map(<[&Path; 2]>::from);
+        (&leaf.id, files.chain([leaf.path().as_path()]).collect())
+    });
+    let of_ca = ca.map(|ca| (&ca.id, vec![ca.cert_path.as_path(), &ca.key_path]));
+    let digest = |look: &Inventory, file: &Path| look.version(file).map(|version| version.sha256);
+    of_leaf.into_iter().chain(of_ca).any(|(id, files)| {
+        let mut commits = plan.phases.commit.iter();
+        !commits.any(|commit| commit.credential == *id || files.contains(&commit.at.path()))
+            && files
+                .iter()
+                .any(|file| digest(before, file) != digest(after, file))
+    })
 }
 
 /// The ids whose files fail a check.

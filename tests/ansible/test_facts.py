@@ -29,7 +29,7 @@ ONLY_ETCD = """
 - hosts: "{{ asked | default('all') }}"
   gather_facts: false
   tasks:
-    - debug: {msg: "takes them: {{ rescue_kit_takes_cas }}"}
+    - debug: {msg: "takes them: {{ rescue_kit_takes_cas }}, unchecked: {{ rescue_kit_unchecked_cas | join(' ') }}."}
 """
 
 
@@ -68,10 +68,11 @@ class EtcdMachines(unittest.TestCase):
         self.assertNotIn("Look at the CAs", said)
 
     def test_one_neither_signs_nor_chooses_the_ca_of_the_cluster(self):
-        self.assertIn("signer cp1, ca of cp1, etcd-ca of e1", self.play("rescue_kit.node.export"))
+        self.assertIn("signer cp1, ca of cp1, etcd-ca of cp1", self.play("rescue_kit.node.export"))
 
     def test_what_only_one_says_is_unchecked(self):
-        self.assertIn("unchecked: etcd-ca.crt.", self.play("rescue_kit.node.export"))
+        self.assertIn("unchecked: etcd-ca.crt.", self.play("rescue_kit.node.only_etcd"))
+        self.assertIn("unchecked: .", self.play("rescue_kit.node.export"))
 
     def test_one_does_not_replace_the_cas_that_the_operator_names(self):
         self.assertIn("takes them: True", self.play("rescue_kit.node.only_etcd"))

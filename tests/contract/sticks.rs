@@ -515,7 +515,7 @@ fn an_audit_is_not_packed_again_for_another_layout() {
 
 #[test]
 fn a_run_during_which_another_certificate_is_damaged_is_no_success() {
-    let script = r#"rm "$pki/../admin.conf"; status=0; after_plan ': >"$pki/etcd/server.crt"' run >said 2>&1 || status=$?
+    let script = r#"rm "$pki/../admin.conf"; status=0; after_plan ': >"$pki/etcd/server.crt"' run --only admin.conf >said 2>&1 || status=$?
         [ $status = 7 ]; [ -s "$pki/../admin.conf" ]; rk run --yes; rm "$pki/../admin.conf"; status=0
         rm key; cp "$pki"/etcd/ca.* ~; after_plan 'cp "$pki/front-proxy-ca.crt" "$pki/etcd/ca.crt"; cp "$pki/front-proxy-ca.key" "$pki/etcd/ca.key"' run >said 2>&1 || status=$?
         [ $status = 7 ]; [ -s "$pki/../admin.conf" ]; cp ~/ca.* "$pki/etcd"; rm key "$pki/../admin.conf"; status=0
@@ -523,6 +523,15 @@ fn a_run_during_which_another_certificate_is_damaged_is_no_success() {
 nameConstraints=critical,permitted;DNS:other.test
 END
         after_plan 'cp limited "$pki/etcd/ca.crt"' run >said 2>&1 || status=$?; [ $status = 7 ]"#;
+    with_stick("ext4", script);
+}
+
+/// Behind the new CA, the expired one counts against its leaves.
+#[test]
+fn trust_succeeds_for_an_expired_ca_whose_key_is_lost() {
+    let script = r#"openssl x509 -in "$pki/ca.crt" -key "$pki/ca.key" -days 1 -out short; cat short >"$pki/ca.crt"; rm "$pki/ca.key"
+        export RESCUE_KIT_NOW="$(date -u -d '2 days' +%FT%TZ)"
+        rk ca rotate begin ca --out new --yes; rk ca rotate trust --from new --key-is-lost --yes"#;
     with_stick("ext4", script);
 }
 

@@ -17,8 +17,10 @@ rescue_kit_first_path: >-
   {%- set usual = '/usr/local/sbin/rescue-kit' -%}
   {%- set is_of_play = rescue_kit_path | default(usual) != hostvars[inventory_hostname].rescue_kit_path | default(usual) -%}
   {{ rescue_kit_path if is_of_play else hostvars[rescue_kit_first].rescue_kit_path | default(usual) }}
-# The control planes of this play. One that `--limit` leaves out still has the cached facts that it chose.
-rescue_kit_asked: "{{ groups.control_planes | select('in', ansible_play_hosts_all) | list }}"
+# The control planes of this play, then its machines of etcd. One that `--limit` leaves out still has the cached facts that it chose.
+rescue_kit_asked: >-
+  {%- set hosts = groups.control_planes | select('in', ansible_play_hosts_all) | list -%}
+  {{ hosts | reject('in', rescue_kit_etcd_only) | list + hosts | select('in', rescue_kit_etcd_only) | list }}
 # The CA certificates that control planes renewed, if `rescue_kit_flags` has `ca: renew`. A machine of etcd speaks for etcd's CAs only.
 rescue_kit_cas: >-
   {%- set found = namespace(files={}) -%}
