@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use crate::host::fs::StoreError;
 use crate::host::fs::disk::Disk;
-use crate::host::{parallel, systemd};
+use crate::host::systemd;
 use crate::node::facts::{CHANGEABLE, Fact, Facts, UNANSWERED};
 use crate::node::inventory::{
     AuthorityState, CredentialState, Inventory, KeyFacts, KeyPairState, KubeconfigState, Node,
@@ -232,17 +232,8 @@ fn judge_writers(
         )
     });
     let groups: BTreeMap<_, _> = groups.collect();
-    // The signatures take a quarter of the time of a look.
-    let verify = |leaves: &[CredentialState]| -> Vec<_> {
-        let leaves = leaves.iter();
-        leaves
-            .map(|leaf| signed(leaf, &leaf.signer, authorities))
-            .collect()
-    };
-    let (first, second) = credentials.split_at(credentials.len() / 2);
-    let (first, second) = parallel::both(|| verify(first), || verify(second));
-    for (leaf, signed) in credentials.iter_mut().zip(first.into_iter().chain(second)) {
-        (leaf.signed, leaf.anchor, leaf.intermediates) = signed;
+    for leaf in credentials {
+        (leaf.signed, leaf.anchor, leaf.intermediates) = signed(leaf, &leaf.signer, authorities);
         let Some(ca) = authorities.iter().find(|ca| ca.id == leaf.signer) else {
             continue;
         };
