@@ -538,11 +538,12 @@ fn joined(
 ) -> Result<Vec<(StepId, Change)>, ApplyError> {
     let mut all = Vec::new();
     for other in &run.plan.phases.commit {
-        let (id, at) = (other.id, other.at.clone());
-        let is_due = journal::is_placed(run.records(), id) == (way == Direction::Back);
-        if id == commit.id || !is_due || !context.disk.joins(&at, &commit.at) {
+        // Last, because it reads the whole journal.
+        let is_due = || journal::is_placed(run.records(), other.id) == (way == Direction::Back);
+        if other.id == commit.id || !context.disk.joins(&other.at, &commit.at) || !is_due() {
             continue;
         }
+        let (id, at) = (other.id, other.at.clone());
         let expect = context.disk.read(&at)?.map(|(version, _)| version);
         let seen = Content::of(&expect);
         let (is_known, new) = match way {
