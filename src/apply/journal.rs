@@ -473,38 +473,31 @@ fn is_begun(log: &[Record], id: StepId) -> bool {
     begun
 }
 
-/// Whether a step is done and not undone.
-pub fn is_placed(log: &[Record], id: StepId) -> bool {
-    let mut placed = false;
-    for record in log {
-        if let Body::Outcome {
+/// The steps that succeeded, each with its direction, oldest first.
+fn successes(log: &[Record]) -> impl DoubleEndedIterator<Item = (StepId, Direction)> {
+    log.iter().filter_map(|record| match &record.body {
+        Body::Outcome {
             step,
             way,
             result: Ok(_),
-        } = &record.body
-            && *step == id
-        {
-            placed = *way == Direction::Forward;
-        }
-    }
-    placed
+        } => Some((*step, *way)),
+        _ => None,
+    })
+}
+
+/// Whether a step is done and not undone.
+pub fn is_placed(log: &[Record], id: StepId) -> bool {
+    successes(log).rfind(|(step, _)| *step == id) == Some((id, Direction::Forward))
 }
 
 /// All steps that are done and not undone. A restore can have thousands.
 fn all_placed(log: &[Record]) -> BTreeSet<StepId> {
     let mut placed = BTreeSet::new();
-    for record in log {
-        if let Body::Outcome {
-            step,
-            way,
-            result: Ok(_),
-        } = &record.body
-        {
-            match way {
-                Direction::Forward => placed.insert(*step),
-                Direction::Back => placed.remove(step),
-            };
-        }
+    for (step, way) in successes(log) {
+        match way {
+            Direction::Forward => placed.insert(step),
+            Direction::Back => placed.remove(&step),
+        };
     }
     placed
 }
