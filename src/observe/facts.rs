@@ -415,8 +415,9 @@ fn add(facts: &mut Facts, id: &str, flags: Flags, place: &str) {
     let (repeated, others): (Flags, Flags) =
         flags.partition(|(flag, _)| REPEATED.contains(&flag.as_str()));
     for (flag, value) in repeated.into_iter().chain(others.into_iter().rev()) {
-        let why = format!("--{flag} {place}");
-        facts.add(format!("flag:{id}:{flag}"), value, why);
+        // `concat` allocates once, and a control plane has a hundred flags.
+        let why = ["--", &flag, " ", place].concat();
+        facts.add(["flag:", id, ":", &flag].concat(), value, why);
     }
 }
 

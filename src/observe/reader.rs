@@ -24,9 +24,9 @@ use crate::pki::pem;
 /// A file's bytes, wiped when dropped.
 type Bytes = Zeroizing<Vec<u8>>;
 
-/// The flags of each component in each file, with the digest of its content. Most of a look would be spent on parsing the same
+/// The flags of each component in each file, with its content. Most of a look would be spent on parsing the same
 /// manifests again.
-pub type KnownFlags = Arc<Mutex<BTreeMap<(String, String), (Digest, Settings)>>>;
+pub type KnownFlags = Arc<Mutex<BTreeMap<(String, String), (Bytes, Settings)>>>;
 
 pub(super) struct Reader<'a> {
     disk: &'a Disk,
@@ -114,15 +114,15 @@ impl<'a> Reader<'a> {
         text: &[u8],
         parse: impl Fn(&[u8]) -> Result<Settings, ManifestError>,
     ) -> Result<Settings, ManifestError> {
-        let (place, digest) = ((id.to_owned(), path.to_owned()), Digest::of(text));
+        let place = (id.to_owned(), path.to_owned());
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((former, settings)) = known.get(&place)
-            && *former == digest
+            && **former == text
         {
             return Ok(settings.clone());
         }
         let settings = parse(text)?;
-        known.insert(place, (digest, settings.clone()));
+        known.insert(place, (text.to_vec().into(), settings.clone()));
         Ok(settings)
     }
 
@@ -265,7 +265,9 @@ impl<'a> Reader<'a> {
         let begins_key = |line: &[u8]| line.starts_with(b"-----") && pem::key_lines(line) > 0;
         Ok(match self.bytes(path)? {
             Observed::Present(text)
-                if text.split(|byte| b"\r\n".contains(byte)).any(begins_key) =>
+                if text
+                    .split(|byte| matches!(byte, b'\r' | b'\n'))
+                    .any(begins_key) =>
             {
                 Observed::Unknown("is a private key".to_owned())
             },

@@ -58,6 +58,8 @@ pub struct Cert {
     signature_algorithm: Range<usize>,
     signature: Range<usize>,
     public_bits: Range<usize>,
+    key_digest: Digest,
+    pub(super) has_name_constraints: bool,
 }
 
 /// Why a file has no usable certificate. The message follows the file's name.
@@ -137,6 +139,8 @@ impl Cert {
             signature_algorithm: within(der, algorithm.raw),
             signature: within(der, bits),
             public_bits: within(der, public),
+            key_digest: Digest::of(public),
+            has_name_constraints: false,
         };
         for extension in read.extensions() {
             cert.read_extension(extension);
@@ -220,7 +224,7 @@ impl Cert {
 
     /// Identifies the public key, also after a renewal of the certificate.
     pub fn key_digest(&self) -> Digest {
-        Digest::of(self.public_bits())
+        self.key_digest
     }
 
     /// The DER of `TBSCertificate`, which the signature covers.
@@ -262,6 +266,10 @@ impl Cert {
             },
             ParsedExtension::BasicConstraints(limits) => {
                 (self.is_ca, self.path_len) = (limits.ca, limits.path_len_constraint);
+                true
+            },
+            ParsedExtension::NameConstraints(_) => {
+                self.has_name_constraints = true;
                 true
             },
             ParsedExtension::ParseError { .. } => !is_processed(extension.oid.as_bytes()),

@@ -35,6 +35,9 @@ impl Cert {
         if !self.self_issued() && self.wants_policies() && !leaf.has_policies() {
             return Some("may only certify with a certificate policy".to_owned());
         }
+        if !self.has_name_constraints {
+            return None;
+        }
         let (_, ca) = X509Certificate::from_der(&self.der).ok()?;
         let limits = ca.name_constraints().ok()??.value;
         let permitted = Limits::of(limits.permitted_subtrees.as_deref());

@@ -236,6 +236,9 @@ pub fn json_fault(error: &serde_json::Error) -> String {
 
 /// As [`printable`], for text that has columns.
 pub fn visible(text: &str) -> String {
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        return text.to_owned();
+    }
     text.replace(is_unsafe, "\u{fffd}")
 }
 

@@ -95,7 +95,9 @@ pub fn is_read_by_go(text: &[u8]) -> bool {
     };
     let lines = text.split_inclusive(|byte| *byte == b'\n').map(trimmed_end);
     // Go removes blanks, and skips a block with any other character that is not base64.
-    let is_coded = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/= \t\r".contains(byte);
+    let is_coded = |byte: &u8| {
+        byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/' | b'=' | b' ' | b'\t' | b'\r')
+    };
     let mut is_inside = false;
     lines.into_iter().all(|line| {
         if begins(&line) {
@@ -127,7 +129,8 @@ pub fn lines_of_key(text: &[u8]) -> &[u8] {
 }
 
 fn has(line: &[u8], part: &[u8]) -> bool {
-    line.windows(part.len()).any(|window| window == part)
+    line.windows(part.len())
+        .any(|window| window.first() == part.first() && window == part)
 }
 
 /// Whether openssl and `GnuTLS` find the same blocks as [`blocks`]. The first skips what Go skips, and would also read DER before them.

@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rustix::fs::{AtFlags, FileType, FlockOperation, Mode, OFlags};
+use rustix::fs::{Advice, AtFlags, FileType, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 use zeroize::Zeroizing;
@@ -31,6 +31,9 @@ pub(super) const OWNER: Mode = Mode::RUSR.union(Mode::WUSR);
 
 /// How many files are synced at once for each core.
 const SYNCERS: usize = 4;
+
+/// Starting a thread takes about as long as syncing a small file.
+const MOST_WITHOUT_THREADS: usize = 8;
 
 /// How deep [`RunDir::remove_tree`] goes. Run directories are two levels deep.
 const MAX_DEPTH: usize = 8;
@@ -101,8 +104,15 @@ impl RunDir {
     pub fn sync(&self) -> Result<(), StoreError> {
         let mut pending = self.pending();
         let names: Vec<&String> = pending.iter().collect();
-        // In parallel, because files that are synced together share one commit of the file system.
-        parallel::each(&names, SYNCERS, |name| self.sync_file(name))?;
+        // Files that are written back together share one commit of the file system.
+        if names.len() > MOST_WITHOUT_THREADS {
+            parallel::each(&names, SYNCERS, |name| self.sync_file(name))?;
+        } else {
+            let files = names.iter().map(|name| self.open_to_sync(name));
+            for (file, path) in files.collect::<Result<Vec<_>, _>>()? {
+                retry(|| rustix::fs::fsync(&file)).map_err(failed!(Sync, path))?;
+            }
+        }
         let directories: BTreeSet<&str> = pending
             .iter()
             .map(|name| name.rsplit_once('/').map_or("", |(directory, _)| directory))
@@ -126,11 +136,18 @@ impl RunDir {
     }
 
     pub(super) fn sync_file(&self, name: &str) -> Result<(), StoreError> {
+        let (file, path) = self.open_to_sync(name)?;
+        retry(|| rustix::fs::fsync(&file)).map_err(failed!(Sync, path))
+    }
+
+    /// Opens a file, and has the kernel begin to write it to the disk.
+    fn open_to_sync(&self, name: &str) -> Result<(OwnedFd, PathBuf), StoreError> {
         let entry = self.entry(name, Missing::Error)?;
-        let directory = entry.directory().as_fd();
-        open_regular(directory, OsStr::new(entry.name))
-            .and_then(|file| retry(|| rustix::fs::fsync(&file)))
-            .map_err(failed!(Sync, entry.path))
+        let file = open_regular(entry.directory().as_fd(), OsStr::new(entry.name));
+        let file = file.map_err(failed!(Sync, entry.path))?;
+        // Ignore an error: this only saves time, and `fsync` reports a failed write.
+        let _ = rustix::fs::fadvise(&file, 0, None, Advice::DontNeed);
+        Ok((file, entry.path))
     }
 
     /// Reads a file of at most [`LIMIT`] bytes; `None` if it is absent.
@@ -272,15 +289,20 @@ impl RunDir {
     /// Removes a file. Succeeds if it is absent, and fails for a directory: in a directory of another user, it may be one of root's that
     /// was given this name.
     pub fn remove_file(&self, name: &str) -> Result<(), StoreError> {
-        self.unlink(name, AtFlags::empty())
+        self.unlink(name, AtFlags::empty(), Durable::Now)
+    }
+
+    /// As [`RunDir::remove_file`], in a directory that the caller removes next.
+    pub(super) fn remove_unsynced(&self, name: &str) -> Result<(), StoreError> {
+        self.unlink(name, AtFlags::empty(), Durable::Later)
     }
 
     /// Removes an empty directory. Succeeds if it is absent.
     pub fn remove_empty(&self, name: &str) -> Result<(), StoreError> {
-        self.unlink(name, AtFlags::REMOVEDIR)
+        self.unlink(name, AtFlags::REMOVEDIR, Durable::Now)
     }
 
-    fn unlink(&self, name: &str, what: AtFlags) -> Result<(), StoreError> {
+    fn unlink(&self, name: &str, what: AtFlags, durable: Durable) -> Result<(), StoreError> {
         let Some(entry) = self.entry_if_exists(name)? else {
             return Ok(());
         };
@@ -290,7 +312,10 @@ impl RunDir {
             Err(error) => return Err(failed!(Remove, entry.path)(error)),
         }
         self.pending().remove(name);
-        sync_directory(entry.directory().as_fd(), &entry.path)
+        match durable {
+            Durable::Now => sync_directory(entry.directory().as_fd(), &entry.path),
+            Durable::Later => Ok(()),
+        }
     }
 
     /// Deletes what interrupted writes of files with this beginning left: up to 100 temporary files that no process has locked.

@@ -11,7 +11,6 @@ use rustix::process::geteuid;
 use super::descriptor::sync_directory;
 use super::rundir::{Missing, OWNER, RunDir};
 use super::{Destination, Disk, Rights, StoreError, failed, retry};
-use crate::host::parallel;
 use crate::host::removable::Medium;
 use crate::pki::pem;
 
@@ -112,8 +111,8 @@ impl RunDir {
             } else {
                 let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
                 stage.write_unsynced(DRAFT, names.join("\n").as_bytes())?;
-                let (staged, found) = parallel::both(|| stage.sync(), || self.sync_names());
-                staged.and(found)?;
+                stage.sync()?;
+                self.sync_names()?;
                 stage.take_as(LIST, &stage, DRAFT)?;
                 stage.sync_names()?;
                 self.put_in_place(&stage, &mut moved)?;
@@ -216,7 +215,7 @@ impl RunDir {
         if !list.is_empty() {
             self.sync_names()?;
         }
-        stage.remove_file(LIST)
+        stage.remove_unsynced(LIST)
     }
 
     fn sync_names(&self) -> Result<(), StoreError> {
