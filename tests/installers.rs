@@ -347,7 +347,8 @@ fn as_etcd(node: &Node, script: &str) {
     other("setpriv", &words, &node.path(ETCD)).exits(0);
 }
 
-const ESCAPES: &str = "a link of another user that leads out of his directories";
+const ESCAPES: &str =
+    "a link of another user, or in his directory, that leads out of his directories";
 
 #[test]
 fn a_link_of_etcds_account_leads_no_run_to_other_files() {

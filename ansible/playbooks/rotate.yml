@@ -34,8 +34,8 @@
       ansible.builtin.assert:
         that: rescue_kit_etcd_only | intersect(groups.control_planes) | difference(groups.given_up | default([])) | length == 0
         fail_msg: >-
-          the hosts in etcd_only would get all new keys: put them into given_up, and do each phase there by hand, with the files of
-          etcd-ca only
+          the hosts in etcd_only would get all new keys: put them into given_up, and do trust, sign and drop there by hand, with only the
+          files of etcd-ca from a control plane
         quiet: true
       run_once: true
 

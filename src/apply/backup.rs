@@ -33,7 +33,7 @@ const MANIFEST: &str = "manifest.json";
 const MOST_OBJECTS: usize = 5 * archive::MAX_ENTRIES;
 
 /// How many bytes the files of other accounts may add to the plan of a restore, which is refused if it is too large. A quarter of their
-/// content counts, too: a restore needs room for sparse files. That is enough for etcd's certificates of 3,000 nodes.
+/// content counts, too: a restore needs room for sparse files. That is enough for etcd's certificates of about 2,500 nodes.
 const MOST_OF_ACCOUNTS: usize = 10 << 20;
 
 /// How many levels of directories to include.
@@ -411,34 +411,34 @@ impl<'a> Collector<'a> {
         let pairs = inventory.key_pairs.iter();
         let of_tokens = pairs.filter_map(|pair| Some(pair.private.present()?.public));
         let of_tokens: BTreeSet<Digest> = of_tokens.collect();
-        let certs = self.entries.iter().flat_map(|(place, version)| {
+        let (mut of_cas, mut of_leaves) = (BTreeSet::new(), BTreeSet::new());
+        for (place, version) in &self.entries {
             let text = self.files.get(&entry_name(place));
             let certs = text.and_then(|text| Cert::all_from_pem(text).ok());
-            certs
-                .into_iter()
-                .flatten()
-                .map(|cert| (cert, version.meta.uid))
-        });
-        let (authorities, leaves): (Vec<_>, Vec<_>) = certs.partition(|(cert, _)| cert.is_ca);
-        let digest = |cert: &Cert| cert.key_digest();
-        // A CA certificate of version 1 does not say that it is one.
-        let of_layout = inventory.authorities.iter();
-        let of_layout = of_layout.filter_map(|authority| authority.chain.present());
-        let authorities = authorities
-            .iter()
-            .map(|(cert, _)| cert)
-            .chain(of_layout.flatten());
+            // A CA certificate of version 1 does not say that it is one.
+            let is_of_ca = inventory
+                .authorities
+                .iter()
+                .any(|ca| ca.cert_path == place.path());
+            for cert in certs.into_iter().flatten() {
+                let keys = if cert.is_ca || is_of_ca {
+                    &mut of_cas
+                } else {
+                    &mut of_leaves
+                };
+                keys.insert((cert.key_digest(), version.meta.uid));
+            }
+        }
         // The certificate may be lost, and the key may sign tokens, too.
-        let keys = inventory
-            .authorities
-            .iter()
-            .filter_map(|ca| Some(ca.key.present()?.public));
-        let authorities: BTreeSet<Digest> = authorities.map(digest).chain(keys).collect();
-        let leaves = leaves.iter().map(|(cert, uid)| (digest(cert), *uid));
-        let known: BTreeSet<(Digest, u32)> = leaves.collect();
-        // An account can write a certificate for any key, also for that of a CA which it cannot read.
+        let keys = inventory.authorities.iter();
+        of_cas.extend(keys.filter_map(|ca| Some((ca.key.present()?.public, 0))));
+        // An account can write a certificate for any key, also for one that it cannot read.
         let owner = self.owner;
-        let is_known = |key, uid| [0, owner, uid].iter().any(|by| known.contains(&(key, *by)));
+        let has = |keys: &BTreeSet<(Digest, u32)>, key, version: &Version| {
+            [0, owner, version.meta.uid]
+                .iter()
+                .any(|by| keys.contains(&(key, *by)))
+        };
         let files = &mut self.files;
         let left_out = &mut self.left_out;
         self.entries.retain(|place, version| {
@@ -451,7 +451,7 @@ impl<'a> Collector<'a> {
                     "it may have credentials for other clusters"
                 },
                 Some(KeyInFile::One(public) | KeyInFile::OfUser(public))
-                    if authorities.contains(&public) =>
+                    if has(&of_cas, public, version) =>
                 {
                     "a CA key must not leave the node unencrypted"
                 },
@@ -459,7 +459,7 @@ impl<'a> Collector<'a> {
                     "the key that signs tokens must not leave the node unencrypted"
                 },
                 None | Some(KeyInFile::None | KeyInFile::OfUser(_)) => return true,
-                Some(KeyInFile::One(public)) if is_known(public, version.meta.uid) => return true,
+                Some(KeyInFile::One(public)) if has(&of_leaves, public, version) => return true,
                 Some(KeyInFile::Hidden) => {
                     "it may have a CA key, because it is no text or has a key in base64"
                 },
@@ -483,8 +483,8 @@ impl<'a> Collector<'a> {
                 "is one of too many files of another account"
             },
             Rights::User { .. } => {
-                // A step has the path three times, with escapes.
-                self.of_accounts += 800 + 3 * json(&path.to_string_lossy()).len();
+                // A step has the path three times, with escapes, and the journal must have room for its undoing.
+                self.of_accounts += 1200 + 3 * json(&path.to_string_lossy()).len();
                 return Ok(false);
             },
         };
@@ -560,6 +560,9 @@ impl<'a> Collector<'a> {
                 if !attributes.is_empty() {
                     self.count_attributes(&attributes);
                     self.attributes.insert(name.clone(), attributes.clone());
+                }
+                if ![0, self.owner].contains(&meta.uid) {
+                    self.of_accounts += 2 * json(&name).len();
                 }
                 self.directories.insert(name, meta.mode);
             }

@@ -9,6 +9,7 @@
 //! | `staged/` | new content, by commit step |
 //! | `undo/` | old content, by commit step |
 //! | `backup.tar.gz` | all files that the run may change, for `backup restore` |
+//! | `layout.json` | the profile by which the audit judges the node |
 //! | `signature.json` | the audit's signatures, for rebuilding the same audit byte for byte |
 //! | `audit.tar.gz` | the audit |
 
@@ -18,6 +19,7 @@ use crate::host::fs::{RunDir, StoreError};
 use crate::host::journal_file::{JournalFile, JournalFileError};
 use crate::pki::crypto;
 use crate::pki::digest::{Digest, hex};
+use crate::pki::name::json_fault;
 use crate::pki::utc::Utc;
 use crate::plan::Plan;
 
@@ -31,6 +33,7 @@ pub const BEFORE: &str = "before.json";
 pub const AFTER: &str = "after.json";
 pub const VERIFICATION: &str = "verification.json";
 pub const BACKUP: &str = "backup.tar.gz";
+pub const LAYOUT: &str = "layout.json";
 /// The audit's signatures.
 pub const SIGNATURE: &str = "signature.json";
 pub const AUDIT: &str = "audit.tar.gz";
@@ -134,7 +137,7 @@ impl Run {
         if begin.plan != Digest::of(&bytes) {
             return Err(bad("is not the one that its journal names".to_owned()));
         }
-        let plan = serde_json::from_slice(&bytes).map_err(|error| bad(error.to_string()))?;
+        let plan = serde_json::from_slice(&bytes).map_err(|error| bad(json_fault(&error)))?;
         let last = lines
             .last()
             .map_or_else(|| Digest::of(b""), |line| Digest::of(line.as_bytes()));

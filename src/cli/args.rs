@@ -433,7 +433,7 @@ pub struct Keeping {
     pub backup_to: Option<PathBuf>,
     #[command(flatten)]
     pub copies: CopyArgs,
-    /// Ed25519 key that signs the audit, in OpenSSH or PKCS#8 format; signs no earlier run that is kept below --root [default: a new key, which is not stored]
+    /// Ed25519 key that signs the audit, in OpenSSH or PKCS#8 format; signs no earlier run that is kept below --root, and no run on a removable disk [default: a new key, which is not stored]
     #[arg(long, value_name = "FILE", env = "RESCUE_KIT_SIGN_KEY")]
     pub sign_key: Option<PathBuf>,
 }
@@ -649,6 +649,9 @@ pub enum BackupCommand {
         /// ARCHIVE is a directory with a plain copy of the files, which never left this machine
         #[arg(long, conflicts_with_all = ["sha256", "allowed_signers"])]
         plain_copy: bool,
+        /// Restore only this file or directory of the node; repeatable
+        #[arg(long, value_name = "PATH")]
+        only_path: Vec<String>,
         /// Private key of age or SSH that decrypts it
         #[arg(long, value_name = "FILE", env = "RESCUE_KIT_IDENTITY")]
         identity: Option<PathBuf>,
@@ -940,7 +943,7 @@ pub struct BreakGlassArgs {
     pub revoke: Option<String>,
     #[command(flatten)]
     pub calendar: Calendar,
-    /// Ed25519 key that signs the audit, in OpenSSH or PKCS#8 format; signs no earlier run that is kept below --root [default: a new key, which is not stored]
+    /// Ed25519 key that signs the audit, in OpenSSH or PKCS#8 format; signs no earlier run that is kept below --root, and no run on a removable disk [default: a new key, which is not stored]
     #[arg(long, value_name = "FILE", env = "RESCUE_KIT_SIGN_KEY")]
     pub sign_key: Option<PathBuf>,
 }

@@ -14,8 +14,10 @@ use crate::cli::execution;
 use crate::cli::exit::Exit;
 use crate::cli::preview;
 use crate::cli::terminal::{document, stdout};
+use crate::node::profile::{Profile, builtin};
 use crate::ops::failure::RescueError;
 use crate::ops::ledger::read as read_ledger;
+use crate::ops::rescue;
 use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::name::{printable, printable_path, word};
@@ -31,7 +33,8 @@ pub(super) fn audit(context: &Context, command: &Audit) -> Result<Exit, Failure>
         Audit::Report { run } => {
             let target = context.target()?;
             let run = open(&target, run.as_deref())?;
-            document(&audit::html(&run, &target.profile)?);
+            document(&audit::html(&run, &layout(&target, &run)?)?);
+            execution::warn_of_copied_records(&target);
             Ok(Exit::Done)
         },
         Audit::Pack { run, sign_key } => pack(context, run.as_deref(), sign_key.as_deref()),
@@ -42,6 +45,7 @@ pub(super) fn audit(context: &Context, command: &Audit) -> Result<Exit, Failure>
 fn show(context: &Context, name: Option<&str>) -> Result<Exit, Failure> {
     let target = context.target_for_runs()?;
     let run = open(&target, name)?;
+    execution::warn_of_copied_records(&target);
     if context.json() {
         let payload = json!({ "plan": run.plan, "timeline": run.records() });
         context.answer("audit", None, false, payload);
@@ -239,15 +243,9 @@ fn pack(context: &Context, name: Option<&str>, sign_key: Option<&Path>) -> Resul
     target.disk.refuse_root_of_user()?;
     let run = open(&target, name)?;
     execution::refuse_signing_for_copy(&target, sign_key)?;
-    // The report and the cause in the statement depend on the layout, which a copied tree can have changed since.
-    if run.plan.profile != target.profile.name {
-        let (then, now) = (word(&run.plan.profile), word(&target.profile.name));
-        let text = format!("the run had the layout {then}, and these files now have {now}");
-        let hint = "name the layout of the run: --profile NAME|FILE";
-        return Err(Failure::new(Exit::Refused, text, hint));
-    }
+    let profile = layout(&target, &run)?;
     let key = execution::audit_key(context, sign_key)?;
-    let written = audit::write(&run, &target.profile, key.as_ref())?;
+    let written = audit::write(&run, &profile, key.as_ref())?;
     execution::warn_of_copied_records(&target);
     let path = run.dir.path().join(AUDIT);
     if context.json() {
@@ -263,6 +261,22 @@ fn pack(context: &Context, name: Option<&str>, sign_key: Option<&Path>) -> Resul
         ));
     }
     Ok(Exit::Done)
+}
+
+/// The profile that judges a run.
+fn layout(target: &Target, run: &Run) -> Result<Profile, Failure> {
+    if let Some(profile) = rescue::recorded_layout(target, run)? {
+        return Ok(profile);
+    }
+    if run.plan.profile != target.profile.name {
+        let (then, now) = (word(&run.plan.profile), word(&target.profile.name));
+        let text = format!("the run had the layout {then}, and these files now have {now}");
+        let is_built_in = builtin::text(&run.plan.profile).is_some();
+        let named = if is_built_in { &then } else { "FILE" };
+        let hint = format!("name the layout of the run: --profile {named}");
+        return Err(Failure::new(Exit::Refused, text, hint));
+    }
+    Ok(target.profile.clone())
 }
 
 fn export(context: &Context, format: LedgerFormat) -> Result<Exit, Failure> {

@@ -47,6 +47,7 @@ pub(super) fn backup(context: &Context, command: &BackupCommand) -> Result<Exit,
             identity,
             despite_expired,
             plain_copy,
+            only_path,
             approval,
             keeping,
         } => {
@@ -57,7 +58,7 @@ pub(super) fn backup(context: &Context, command: &BackupCommand) -> Result<Exit,
             };
             restore(
                 context,
-                (archive, from),
+                (archive, from, only_path),
                 *despite_expired,
                 approval,
                 keeping,
@@ -165,7 +166,7 @@ enum Form<'a> {
 
 fn restore(
     context: &Context,
-    (archive, form): (&Path, Form),
+    (archive, form, only): (&Path, Form, &[String]),
     despite_expired: bool,
     approval: &ApprovalArgs,
     keeping: &Keeping,
@@ -185,6 +186,7 @@ fn restore(
     rescue::refuse_unfinished(&target)?;
     let inventory = target.observe(false, Depth::Running)?;
     restore::refuse_other(&inventory, &backup, &path, approval.sha256)?;
+    restore::refuse_own_for_copy(&target, &inventory, &backup)?;
     if let Some(origin) = origin {
         let file = Path::new(&path);
         context.approved_by(restore::approver(
@@ -198,11 +200,22 @@ fn restore(
             stderr(&format!("the backup was made at {}\n", backup.manifest.at));
         }
     }
-    let planned = restore::plan_restore(&target, &inventory, &backup, &path)?;
-    for file in restore::left_out(&target, &inventory, &backup)? {
+    let chosen = restore::Chosen {
+        backup: &backup,
+        path: &path,
+        only,
+    };
+    if let Some(missing) = chosen.missing() {
+        let text = format!("the backup has no file at `{}`", word(missing));
+        let hint =
+            "name an absolute path, as on the node and without --root: --only-path /etc/kubernetes";
+        return Err(Failure::usage(text, hint));
+    }
+    let (planned, of_users) = restore::plan_restore(&target, &inventory, chosen)?;
+    for place in of_users {
         let text = format!(
             "{} is not restored, because a user can change it",
-            printable_path(file)
+            printable_path(place.path())
         );
         stderr(&labelled("warning:", "warning:", &text));
     }
@@ -216,7 +229,7 @@ fn restore(
         ));
     }
     if !despite_expired {
-        restore::refuse_outage(&target, &inventory, &planned, &backup, &path)?;
+        restore::refuse_outage(&target, &inventory, &planned, chosen)?;
     }
     if context.global.check {
         plan::show(context, &inventory, &planned);

@@ -200,7 +200,7 @@ fn begin(context: &Context, args: &CaBegin) -> Result<Exit, Failure> {
     let (made, left) = rotate::begin_rotation(&target, &options, &args.out)?;
     for id in left {
         stderr(&format!(
-            "not rotated: {id}, whose key is not on this node\n"
+            "not rotated: {id}, whose key is not on this node; `ca rotate begin {id}` needs none\n"
         ));
     }
     Ok(report_new(context, &made))

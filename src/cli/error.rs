@@ -256,7 +256,7 @@ impl EndsProgram for RunError {
         match self {
             Self::Store(error) => error.ending(),
             Self::TooLarge => Ending::refused(
-                "a certificate has countless names; move it away, and `run` makes a new one. To find it: find /etc -name '*.crt' -size +200k -o -name '*.pem' -size +200k",
+                "restore a part at a time (--only-path); or move away the certificates that have countless names, and `run` makes new ones. Their files have more than 200 KB",
             ),
             Self::Damaged { run, .. } | Self::Plan { run, .. } => Ending::refused(format!(
                 "if it blocks another run: rescue-kit runs abandon {run}"

@@ -264,7 +264,7 @@ pub(super) fn refuse_signing_for_copy(target: &Target, key: Option<&Path>) -> Re
 /// Warns of the audit of an earlier run in a copied tree: the operator would write its signer down as a proof.
 pub(super) fn warn_of_copied_records(target: &Target) {
     if target.has_copied_state() {
-        let text = "the audit repeats what the copied files say about an earlier run; its signer is no proof of that";
+        let text = "the audit repeats what the copied files say about an earlier run; neither its signer nor its digests prove that";
         stderr(&text::labelled("warning:", "warning:", text));
     }
 }

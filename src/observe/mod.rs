@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 
 use crate::host::fs::StoreError;
 use crate::host::fs::disk::Disk;
+use crate::host::fs::rights::OfRoot;
 use crate::host::systemd;
 use crate::node::facts::{CHANGEABLE, Fact, Facts, UNANSWERED};
 use crate::node::inventory::{
@@ -82,7 +83,8 @@ pub fn complete(
     let discovered = profile.discovered_files();
     if !discovered.is_empty() {
         let owner = disk.owner_of_layout(&profile.anchor)?;
-        look.changeable = Writers { disk, owner }.changeable(&reader, &discovered, &facts);
+        let known = &OfRoot::default();
+        look.changeable = Writers { disk, owner, known }.changeable(&reader, &discovered, &facts);
     }
     Ok(profile)
 }
@@ -127,6 +129,7 @@ pub fn observe(
     let writers = Writers {
         disk,
         owner: disk.owner_of_layout(&profile.anchor)?,
+        known: &OfRoot::default(),
     };
     let mut authorities = authorities(&reader, writers, profile, &facts)?;
     let mut credentials = credentials(&reader, writers, profile, &facts)?;
@@ -1087,8 +1090,12 @@ fn machine(reader: &Reader) -> Result<Option<Digest>, StoreError> {
 
 /// Whether a node with this id is another machine than the one with these files. A node without a machine-id cannot tell.
 pub fn is_other_machine(disk: &Disk, id: Digest) -> Result<bool, StoreError> {
-    let own = machine(&Reader::new(disk, &KnownFlags::default()))?;
-    Ok(own.is_some_and(|own| own != id))
+    Ok(machine_id(disk)?.is_some_and(|own| own != id))
+}
+
+/// The id of the node with these files, if it has a machine-id.
+pub fn machine_id(disk: &Disk) -> Result<Option<Digest>, StoreError> {
+    machine(&Reader::new(disk, &KnownFlags::default()))
 }
 
 fn path(fact: Option<Fact>) -> PathBuf {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
-use crate::host::fs::rights::NOBODY;
+use crate::host::fs::rights::{NOBODY, OfRoot};
 use crate::host::fs::{Disk, Rights};
 use crate::node::facts::Facts;
 use crate::node::inventory::{AuthorityState, Chosen, CredentialState, Placement};
@@ -19,11 +19,12 @@ pub(super) struct Writers<'a> {
     pub(super) disk: &'a Disk,
     /// The owner of the layout's anchor, who counts as root.
     pub(super) owner: u32,
+    pub(super) known: &'a OfRoot,
 }
 
 impl Writers<'_> {
     fn of(self, path: &Path) -> Option<Rights> {
-        self.disk.rights_at(path, self.owner).ok()
+        self.disk.rights_knowing(path, self.owner, self.known).ok()
     }
 
     /// Whether another account than root can change or create a file.
@@ -112,10 +113,10 @@ impl Writers<'_> {
     pub(super) fn may_have_planted(self, ca: &AuthorityState) -> bool {
         match ca.cert().filter(|_| ca.pairs() == Some(true)) {
             None => self.has_other(&ca.key_path),
-            // Everybody can put the CA's public key into a certificate, a tenant can change his Secrets, and a node its copied files.
+            // Everybody can put the CA's public key into a certificate, and a tenant can change his Secrets.
             Some(cert) => {
                 cert.self_issued()
-                    && (!self.disk.is_live() || self.has_other(&ca.cert_path))
+                    && (self.disk.has_secrets() || self.has_other(&ca.cert_path))
                     && !crypto::has_signed_ca(cert, cert)
             },
         }

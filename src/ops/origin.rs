@@ -16,7 +16,7 @@ use crate::pki::crypto;
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::NAMESPACE;
 use crate::pki::name::word;
-use crate::plan::{Given, Policy, Renewal};
+use crate::plan::{self, Given, Policy, Renewal};
 
 /// What the operator shows for a file.
 #[derive(Clone, Debug, Default)]
@@ -242,18 +242,21 @@ pub fn accept(
 
 /// Refuses CA certificates for a plan that were changed after they were signed, or may have been, or taken away.
 pub fn refuse_changed_authorities(
+    target: &Target,
     inventory: &Inventory,
     policy: &Policy,
 ) -> Result<(), RescueError> {
     let refusals = inventory.authorities.iter().filter_map(|authority| {
         let id = &authority.id;
-        let (why, hint) = withheld(authority, inventory, policy)
-            .or_else(|| changed(authority, policy.given.get(id)?))?;
+        let (text, hint) = withheld(authority, inventory, policy)
+            .or_else(|| changed(authority, policy.given.get(id)?))
+            .map(|(why, hint)| (format!("the given certificate of CA {id} {why}"), hint))
+            .or_else(|| forged(target, authority, inventory, policy))?;
         Some(Finding {
             code: Code::CaUnusable,
             severity: Severity::Critical,
             subject: id.clone(),
-            text: format!("the given certificate of CA {id} {why}"),
+            text,
             remedy: hint.into(),
         })
     });
@@ -261,6 +264,31 @@ pub fn refuse_changed_authorities(
         refusals if refusals.is_empty() => Ok(()),
         refusals => Err(RescueError::Refused(refusals)),
     }
+}
+
+/// Whether somebody may have put the public key of a root into a certificate of his own, in copied files or in those of his account.
+pub fn is_forged_root(target: &Target, authority: &AuthorityState) -> bool {
+    let is_forged = |cert: &Cert| cert.self_issued() && !crypto::has_signed_ca(cert, cert);
+    (!target.disk.is_live() || authority.may_be_planted) && authority.cert().is_some_and(is_forged)
+}
+
+/// Why the CA must not repeat the content of its certificate with a true signature, and the hint.
+fn forged(
+    target: &Target,
+    ca: &AuthorityState,
+    inventory: &Inventory,
+    policy: &Policy,
+) -> Option<(String, String)> {
+    let is_renewed = plan::renews(ca, inventory, policy) && !policy.given.contains_key(&ca.id);
+    (is_renewed && ca.pairs() == Some(true) && is_forged_root(target, ca)).then(|| {
+        let text = format!(
+            "CA {} ({}) has no valid signature of its own key, and somebody else may have changed it",
+            ca.id,
+            ca.cert_path.display()
+        );
+        let hint = "copy it from another node as the owner of its directory, or restore a backup: rescue-kit backup list";
+        (text, hint.to_owned())
+    })
 }
 
 /// The installed certificate of a CA, if the run keeps it although `--ca-from` names a place that others can change: they could have

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::apply::Event;
 use crate::apply::backup::Backup;
 use crate::apply::journal::{self, Begin, Body};
 use crate::apply::run_dir::{self, Run};
+use crate::apply::{Archive, Event};
 use crate::diagnose::finding::{Code, Finding, Severity};
-use crate::host::fs::StoreError;
+use crate::host::fs::{Disk, StoreError};
 use crate::node::inventory::Inventory;
 use crate::node::live_state::{Check, CheckKind, Live};
 use crate::node::location::{FileTime, Kind, Observed, Place};
@@ -27,6 +27,13 @@ const HEADROOM: u64 = 8 << 20;
 
 /// Access and modification time of directories, by path.
 pub(super) type Directories = BTreeMap<String, (FileTime, FileTime)>;
+
+/// Writes what the audit needs to judge the node as it was: its profile, and its inventory as JSON.
+pub(super) fn record_node(target: &Target, run: &Run, inventory: &str) -> Result<(), StoreError> {
+    run.dir
+        .write(run_dir::LAYOUT, run_dir::json(&target.profile).as_bytes())?;
+    run.dir.write(run_dir::BEFORE, inventory.as_bytes())
+}
 
 /// Writes the backup, reads it back and compares it with the original files.
 pub(super) fn keep(
@@ -95,7 +102,12 @@ fn why_kept(
 }
 
 /// Refuses the run if a directory that it changes is not writable or the state directory has too little space.
-pub(super) fn preflight(target: &Target, plan: &Plan, backup: u64) -> Result<(), RescueError> {
+pub(super) fn preflight(
+    target: &Target,
+    plan: &Plan,
+    backup: u64,
+    archive: Archive,
+) -> Result<(), RescueError> {
     let mut refusals = Vec::new();
     let refuse = |subject: &Path, text: String, hint: &str| Finding {
         code: Code::Unwritable,
@@ -113,8 +125,8 @@ pub(super) fn preflight(target: &Target, plan: &Plan, backup: u64) -> Result<(),
     parents.dedup();
     let state = (&target.state, target.look.state_dir.as_path());
     for (disk, parent) in parents
-        .into_iter()
-        .map(|parent| (&target.disk, parent))
+        .iter()
+        .map(|parent| (&target.disk, *parent))
         .chain([state])
     {
         if let Err(error) = disk.writable(parent) {
@@ -139,20 +151,24 @@ pub(super) fn preflight(target: &Target, plan: &Plan, backup: u64) -> Result<(),
             refusals.push(refuse(path, text, &hint));
         }
     }
-    let (needed, free) = (
-        2 * backup + HEADROOM,
-        target.state.free_bytes(&target.look.state_dir)?,
-    );
-    if free < needed {
-        let dir = &target.look.state_dir;
-        let text = format!(
-            "{} has {} MiB free, backup and journal need {} MiB",
-            dir.display(),
-            free >> 20,
-            (needed >> 20) + 1
-        );
+    let restored = restored_bytes(plan, archive);
+    for parent in parents.into_iter().filter(|_| restored > 0) {
+        if let Some(text) = lacks_room(&target.disk, parent, restored)? {
+            refusals.push(refuse(
+                parent,
+                text,
+                "free some space, or restore a part: --only-path PATH",
+            ));
+            break;
+        }
+    }
+    let former = commits.iter().filter_map(|step| step.expect.present());
+    let former: u64 = former.map(|version| version.size).sum();
+    // Restored files are staged first, perhaps on the same disk.
+    let needed = 2 * (backup + restored) + former + HEADROOM;
+    if let Some(text) = lacks_room(state.0, state.1, needed)? {
         refusals.push(refuse(
-            dir,
+            state.1,
             text,
             "free some space, or name another place: --state-dir DIR",
         ));
@@ -162,6 +178,28 @@ pub(super) fn preflight(target: &Target, plan: &Plan, backup: u64) -> Result<(),
     } else {
         Err(RescueError::Refused(refusals))
     }
+}
+
+/// The bytes of the files that a plan restores. In a backup, sparse files need no room.
+fn restored_bytes(plan: &Plan, archive: Archive) -> u64 {
+    let of_step = |step: &Commit| match step.parts.first() {
+        Some((_, Source::Archive(entry))) => archive(entry).map_or(0, |bytes| bytes.len() as u64),
+        _ => 0,
+    };
+    plan.phases.commit.iter().map(of_step).sum()
+}
+
+/// Why a directory has no room for these bytes.
+fn lacks_room(disk: &Disk, directory: &Path, needed: u64) -> Result<Option<String>, StoreError> {
+    let free = disk.free_bytes(directory)?;
+    Ok((free < needed).then(|| {
+        format!(
+            "{} has {} MiB free, and the run needs {} MiB",
+            directory.display(),
+            free >> 20,
+            (needed >> 20) + 1
+        )
+    }))
 }
 
 /// The replacements of files on this host. The path of a value in a management cluster means nothing here.

@@ -16,7 +16,7 @@ use crate::host::fs::StoreError;
 use crate::node::inventory::{ClockFacts, Inventory};
 use crate::node::live_state::{Check, CheckKind, Outcome};
 use crate::node::location::Place;
-use crate::node::profile::Role;
+use crate::node::profile::{Profile, Role};
 use crate::node::temporary_access::Kind;
 use crate::observe::Depth;
 use crate::observe::clients::Access;
@@ -34,7 +34,7 @@ use crate::plan::diff::{self, Diff};
 use crate::plan::rotation::{Phase, Rotation};
 use crate::plan::step::{Recipe, Remaining, Stage, StepId};
 use crate::plan::{self, Plan, Policy};
-use crate::report::audit::{self, Written};
+use crate::report::audit::{self, AuditError, Written};
 use crate::verify::downtime;
 use crate::verify::verdict::{Concern, Verdict, judge_run};
 use crate::verify::{self, Verification};
@@ -173,7 +173,7 @@ pub fn plan(target: &Target, policy: &Policy) -> Result<(Inventory, Plan), Rescu
     if rotation.is_some() && !inventory.may_be_rotating() {
         inventory.add_rotations(&runs::rotations(target));
     }
-    origin::refuse_changed_authorities(&inventory, policy)?;
+    origin::refuse_changed_authorities(target, &inventory, policy)?;
     let mut plan = plan::plan(&inventory, &target.profile, policy)?;
     // The same phase may have changed the files earlier, when it could not change the API.
     let publishes = |rotation: &Rotation| {
@@ -283,7 +283,7 @@ fn plan_again(target: &Target, inventory: &Inventory, saved: &Plan) -> Result<Pl
         },
         ..inventory.clone()
     };
-    origin::refuse_changed_authorities(&then, &policy)?;
+    origin::refuse_changed_authorities(target, &then, &policy)?;
     Ok(plan::plan(&then, &target.profile, &policy)?)
 }
 
@@ -340,7 +340,7 @@ pub fn execute(
     )
     .map_err(RescueError::Backup)?;
     let packed = backup.pack().map_err(RescueError::Backup)?;
-    preparation::preflight(target, &plan, packed.len() as u64)?;
+    preparation::preflight(target, &plan, packed.len() as u64, archive)?;
     let before = run_dir::json(inventory);
     run_dir::refuse_large(before.as_bytes())?;
     run_dir::refuse_large(&plan.to_json())?;
@@ -350,7 +350,7 @@ pub fn execute(
     let dir = target.state.run_dir(&runs::run_path(target, &name), true)?;
     let begin = preparation::begin(target, &name, &plan, options, directories, inventory)?;
     let mut run = Run::begin(dir, plan, begin, options.watch)?;
-    run.dir.write(run_dir::BEFORE, before.as_bytes())?;
+    preparation::record_node(target, &run, &before)?;
     preparation::keep(target, &mut run, inventory, &backup, &packed, options)?;
     let actor = process_controller(target, inventory, options);
     let context = apply_context(target, inventory, actor.as_ref(), options, archive);
@@ -392,7 +392,16 @@ fn resume(target: &Target, name: &str, options: &RunOptions) -> Result<Done, Res
         actor.recall(&run.plan, run.records());
     }
     let context = apply_context(target, &inventory, actor.as_ref(), options, &|_| None);
-    drive(target, run, name, Goal::Done, options, &context)
+    let done = drive(target, run, name, Goal::Done, options, &context)?;
+    Ok(without_copied_records(done, target))
+}
+
+/// Whoever had a copied tree could have written any text into its records, or the path and digest of another node's backup.
+fn without_copied_records(mut done: Done, target: &Target) -> Done {
+    if target.has_copied_state() {
+        (done.copies, done.converged, done.meter) = (Vec::new(), Vec::new(), None);
+    }
+    done
 }
 
 /// In a copied tree, anybody could have written commands into the plan, for the operator to type.
@@ -415,7 +424,8 @@ fn roll_back(target: &Target, name: &str, options: &RunOptions) -> Result<Done, 
     let context = apply_context(target, &inventory, actor.as_ref(), options, &|_| None);
     // What cannot work with the old certificates is not waited for.
     let goal = outage.map_or(Goal::Recovered, |_| Goal::RolledBack);
-    drive(target, run, name, goal, options, &context)
+    let done = drive(target, run, name, goal, options, &context)?;
+    Ok(without_copied_records(done, target))
 }
 
 /// Lists the files that [`resume_or_roll_back`] would change, in order. Refuses in the same cases.
@@ -651,7 +661,7 @@ fn conclude(
     let seen = verify_node(target, &run, depth, &silent).map_err(|error| no_audit(name, error))?;
     // A restored or rolled-back file may have expired: that was asked for.
     let is_rescue = end == RunEnd::Done && run.plan.purpose == plan::Purpose::Rescue;
-    let task = is_rescue.then_some(&run.plan);
+    let task = is_rescue.then(|| (&run.plan, journal::staged(run.records())));
     let looks = (seen.before.as_ref(), &seen.after);
     let verdict = judge_run(&seen.verification, looks, &target.profile, task);
     if is_rescue && !verdict.achieved {
@@ -923,13 +933,29 @@ fn verify_node(
     })
 }
 
+/// The profile with which a run began, unless a copied tree could have written it. The node's files add to a profile, and may have changed.
+pub fn recorded_layout(target: &Target, run: &Run) -> Result<Option<Profile>, AuditError> {
+    if target.has_copied_state() {
+        return Ok(None);
+    }
+    audit::layout(run)
+}
+
 pub(super) fn write_audit(
     target: &Target,
     run: &Run,
     name: &str,
     options: &RunOptions,
 ) -> Result<Written, RescueError> {
-    audit::write(run, &target.profile, options.sign_key).map_err(|source| RescueError::Audit {
+    let write = || {
+        let recorded = recorded_layout(target, run)?;
+        audit::write(
+            run,
+            recorded.as_ref().unwrap_or(&target.profile),
+            options.sign_key,
+        )
+    };
+    write().map_err(|source| RescueError::Audit {
         run: name.to_owned(),
         source,
     })

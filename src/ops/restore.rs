@@ -1,6 +1,6 @@
 //! Makes and restores backups. A restore is a plan, so the journal records it and `rollback` undoes it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};
 
 use zeroize::Zeroizing;
@@ -243,18 +243,82 @@ pub fn refuse_other(
     Ok(())
 }
 
-/// Plans to replace every file and link that differs from the backup in content or metadata. This reads the paths that the backup
-/// names, so it must have been accepted.
-pub fn plan_restore(
+/// Refuses to give a copied tree the files of this machine. The tree chooses its name, and the digests that its records show.
+pub fn refuse_own_for_copy(
     target: &Target,
     inventory: &Inventory,
     backup: &Backup,
-    path: &str,
-) -> Result<Plan, RescueError> {
-    let commit = steps(target, inventory, backup)?;
-    Ok(Plan {
+) -> Result<(), RescueError> {
+    let id = backup.manifest.node.id;
+    if target.disk.is_live()
+        || id == inventory.node.id
+        || observe::machine_id(&Disk::open(Path::new("/"))?)? != Some(id)
+    {
+        return Ok(());
+    }
+    let why = "the backup is from this machine, not from the copied files; its own new disk needs its /etc/machine-id first".to_owned();
+    Err(RescueError::OtherBackup(why))
+}
+
+/// The backup that the operator restores.
+#[derive(Clone, Copy)]
+pub struct Chosen<'a> {
+    pub backup: &'a Backup,
+    pub path: &'a str,
+    /// The files and directories of the node to which the restore is limited; all if there is none.
+    pub only: &'a [String],
+}
+
+impl Chosen<'_> {
+    /// Whether a place is among the named ones, or a link on the way to them.
+    fn has(&self, place: &Place) -> bool {
+        let is_named = |path: &String| {
+            place.path().starts_with(path)
+                || matches!(place, Place::Entry(link) if Path::new(path).starts_with(link))
+        };
+        self.only.is_empty() || self.only.iter().any(is_named)
+    }
+
+    /// The first path of `only` at which the backup has nothing.
+    pub fn missing(&self) -> Option<&String> {
+        let places = || self.backup.manifest.entries.keys();
+        let mut only = self.only.iter();
+        only.find(|path| path.is_empty() || !places().any(|place| place.path().starts_with(path)))
+    }
+
+    fn command(&self) -> String {
+        let only = self
+            .only
+            .iter()
+            .map(|path| format!(" --only-path {}", quoted(path)));
+        format!(
+            "rescue-kit backup restore {}{}",
+            quoted(self.path),
+            only.collect::<String>()
+        )
+    }
+}
+
+/// Plans to replace every file and link that differs from the backup in content or metadata. This reads the paths that the backup
+/// names, so it must have been accepted. Also returns the files that it leaves as they are, because a user can change them by now.
+pub fn plan_restore(
+    target: &Target,
+    inventory: &Inventory,
+    chosen: Chosen,
+) -> Result<(Plan, Vec<Place>), RescueError> {
+    let (commit, of_users) = steps(target, inventory, chosen)?;
+    let manifest = &chosen.backup.manifest;
+    // Another account can fill a backup with directories.
+    let above = commit.iter().flat_map(|step| step.at.path().ancestors());
+    let above: BTreeSet<&str> = above.filter_map(Path::to_str).collect();
+    let (directories, owners, attributes) = (
+        selected(&manifest.directories, &above),
+        selected(&manifest.owners, &above),
+        selected(&manifest.attributes, &above),
+    );
+    let plan = Plan {
         format: FORMAT,
-        purpose: Purpose::Restore(path.to_owned()),
+        purpose: Purpose::Restore(chosen.path.to_owned()),
         profile: target.profile.name.clone(),
         node: inventory.node.clone(),
         inventory: inventory.digest(target.profile.digest()),
@@ -264,30 +328,21 @@ pub fn plan_restore(
             commit,
             ..Phases::default()
         },
-        directories: backup.manifest.directories.clone(),
-        owners: backup.manifest.owners.clone(),
-        attributes: backup.manifest.attributes.clone(),
+        directories,
+        owners,
+        attributes,
         remaining: Vec::new(),
         downtime_seconds: 0,
         keys: Vec::new(),
         policy: crate::plan::Policy::default(),
-    })
+    };
+    Ok((plan, of_users))
 }
 
-/// The files of a backup that a restore leaves as they are, because a user can change them by now.
-pub fn left_out<'a>(
-    target: &Target,
-    inventory: &Inventory,
-    backup: &'a Backup,
-) -> Result<Vec<&'a Path>, StoreError> {
-    let owner = target.disk.owner_of_layout(&target.profile.anchor)?;
-    let mut paths = Vec::new();
-    for place in backup.manifest.entries.keys() {
-        if is_of_user(&target.disk, inventory, place, owner)? {
-            paths.push(place.path());
-        }
-    }
-    Ok(paths)
+fn selected<T: Clone>(all: &BTreeMap<String, T>, names: &BTreeSet<&str>) -> BTreeMap<String, T> {
+    let mut all = all.clone();
+    all.retain(|name, _| names.contains(name.as_str()));
+    all
 }
 
 /// Earlier backups have the kubeconfigs of users, who could lead a write to another file.
@@ -303,12 +358,13 @@ fn is_of_user(
     )
 }
 
-/// A step for each file and link that differs from the backup.
+/// A step for each file and link that differs from the backup, and the places of users.
 fn steps(
     target: &Target,
     inventory: &Inventory,
-    backup: &Backup,
-) -> Result<Vec<Commit>, StoreError> {
+    chosen: Chosen,
+) -> Result<(Vec<Commit>, Vec<Place>), StoreError> {
+    let backup = chosen.backup;
     let (disk, mut entries) = (&target.disk, backup.manifest.entries.clone());
     let owner = disk.owner_of_layout(&target.profile.anchor)?;
     let then = backup
@@ -319,13 +375,23 @@ fn steps(
     // Earlier backups have the links of other accounts, whose targets can be any place by now.
     entries.retain(|_, version| version.link.is_none() || trusted.contains(&version.meta.uid));
     let entries = &entries;
-    let (mut steps, mut planned) = (Vec::new(), BTreeMap::new());
+    // The operator can name a file by a link on its path.
+    let named = entries.keys().filter(|place| chosen.has(place));
+    let named: BTreeSet<Place> = named
+        .flat_map(|place| [Some(place.clone()), behind_link(place, entries)])
+        .flatten()
+        .collect();
+    let (mut steps, mut of_users, mut planned) = (Vec::new(), Vec::new(), BTreeMap::new());
     for (source, version) in entries {
         let Some(place) = &restored_at(source, entries) else {
             continue;
         };
+        if !named.contains(place) {
+            continue;
+        }
         let path = place.path();
         if is_of_user(disk, inventory, place, owner)? {
+            of_users.push(place.clone());
             continue;
         }
         let seen = match disk.read(place)?.map(|(version, _)| version) {
@@ -353,7 +419,7 @@ fn steps(
             },
         }
     }
-    Ok(steps)
+    Ok((steps, of_users))
 }
 
 fn name(node: &Node) -> Option<&str> {
@@ -501,8 +567,7 @@ pub fn refuse_outage(
     target: &Target,
     inventory: &Inventory,
     plan: &Plan,
-    backup: &Backup,
-    path: &str,
+    chosen: Chosen,
 ) -> Result<(), RescueError> {
     let commits = plan.phases.commit.iter();
     let files = commits.filter_map(|commit| {
@@ -515,12 +580,12 @@ pub fn refuse_outage(
             },
             _ => return None,
         };
-        Some((at.to_path_buf(), backup.entry(&entry)?))
+        Some((at.to_path_buf(), chosen.backup.entry(&entry)?))
     });
     let files: Vec<outage::Returning> = files.collect();
     match outage::of_files(inventory, &target.profile, &files) {
         Some(outage) => Err(RescueError::Outage {
-            command: format!("rescue-kit backup restore {}", quoted(path)),
+            command: chosen.command(),
             outage: Box::new(outage),
         }),
         None => Ok(()),
@@ -534,6 +599,14 @@ fn backups_dir(target: &Target) -> std::path::PathBuf {
 /// The path that gets the content of an entry. If the path leads through a link that is restored too, the content goes to the link's
 /// target, unless the target has an entry of its own. So each file is replaced once, and not through a link that changes.
 fn restored_at(place: &Place, entries: &BTreeMap<Place, Version>) -> Option<Place> {
+    match behind_link(place, entries) {
+        None => Some(place.clone()),
+        Some(target) => (!entries.contains_key(&target)).then_some(target),
+    }
+}
+
+/// The same place behind the first link of the backup on its path.
+fn behind_link(place: &Place, entries: &BTreeMap<Place, Version>) -> Option<Place> {
     let (path, is_entry) = (place.path(), matches!(place, Place::Entry(_)));
     let behind = path.ancestors().skip(is_entry.into()).find_map(|link| {
         let target = entries
@@ -543,13 +616,12 @@ fn restored_at(place: &Place, entries: &BTreeMap<Place, Version>) -> Option<Plac
         let mut behind = link.parent()?.join(target);
         behind.extend(path.strip_prefix(link).ok()?);
         Some(behind)
-    });
-    let target = match behind {
-        None => return Some(place.clone()),
-        Some(behind) if is_entry => Place::Entry(behind),
-        Some(behind) => Place::File(behind),
-    };
-    (!entries.contains_key(&target)).then_some(target)
+    })?;
+    Some(if is_entry {
+        Place::Entry(behind)
+    } else {
+        Place::File(behind)
+    })
 }
 
 fn step(

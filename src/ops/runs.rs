@@ -261,7 +261,8 @@ pub fn prune(target: &Target, keep: usize) -> Result<Pruned, RunError> {
             Err(RunError::Damaged { .. } | RunError::Plan { .. }) => {
                 is_abandoned(target, &name) || unfinished_run(target).is_ok()
             },
-            Err(_) => false,
+            Err(RunError::OtherNode { .. }) => false,
+            Err(_) => is_abandoned(target, &name),
         };
         if !is_over {
             result.left.push(name);

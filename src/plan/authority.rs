@@ -15,6 +15,11 @@ use crate::plan::replacement::Replacement;
 use crate::plan::step::{KeyPlan, Origin, Recipe, Slot, Source, Stage};
 use crate::plan::{Policy, Renewal};
 
+/// Whether a plan replaces the certificate of a CA.
+pub fn renews(authority: &AuthorityState, inventory: &Inventory, policy: &Policy) -> bool {
+    policy.selects(&authority.id) && reason(authority, inventory, policy).is_some()
+}
+
 /// Why a CA certificate is replaced; `None` if it stays.
 pub(super) fn reason(
     authority: &AuthorityState,
@@ -79,11 +84,6 @@ pub(super) fn recipe(
         return refuse(
             "is managed elsewhere",
             "have it renewed there: --ca-from DIR",
-        );
-    } else if authority.may_be_planted && authority.pairs() == Some(true) {
-        return refuse(
-            "has no valid signature of its own key, and somebody else may have changed it",
-            "copy it from another node as the owner of its directory, or restore a backup: rescue-kit backup list",
         );
     } else if !old.self_issued() {
         let hint =

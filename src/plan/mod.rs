@@ -15,6 +15,8 @@ pub mod rotation;
 mod secrets;
 pub mod step;
 
+pub use authority::renews;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 

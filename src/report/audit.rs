@@ -28,6 +28,7 @@ use crate::node::inventory::{Inventory, Node, Scope};
 use crate::node::profile::Profile;
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::{self, AuditKey, SignError, Signatures};
+use crate::pki::name::json_fault;
 use crate::pki::utc::Utc;
 use crate::plan::diff;
 use crate::report::html::{self, ReportView};
@@ -317,6 +318,11 @@ fn contents(run: &Run, profile: &Profile) -> Result<Vec<Entry>, AuditError> {
     Ok(entries)
 }
 
+/// The profile that a run recorded; earlier versions recorded none.
+pub fn layout(run: &Run) -> Result<Option<Profile>, AuditError> {
+    stored(run, run_dir::LAYOUT)
+}
+
 /// Only `report.html`.
 pub fn html(run: &Run, profile: &Profile) -> Result<String, AuditError> {
     Ok(report(run, profile, &Recorded::of(run)?))
@@ -330,7 +336,8 @@ fn report(run: &Run, profile: &Profile, recorded: &Recorded) -> String {
     let left = after
         .map(|after| finding::findings(after, profile, RenewBefore::of_layout(profile)))
         .unwrap_or_default();
-    let task = (journal::end(run.records()) == Some(RunEnd::Done)).then_some(&run.plan);
+    let task = (journal::end(run.records()) == Some(RunEnd::Done))
+        .then(|| (&run.plan, journal::staged(run.records())));
     let seen = verification.zip(after);
     let verdict = seen.map(|(seen, after)| judge_run(seen, (Some(before), after), profile, task));
     html::report(&ReportView {
@@ -471,7 +478,12 @@ fn stored<T: serde::de::DeserializeOwned>(run: &Run, name: &str) -> Result<Optio
     let Some(bytes) = run.dir.read(name)? else {
         return Ok(None);
     };
-    let damaged = |error| AuditError::Invalid(format!("{name} of the run is damaged: {error}"));
+    let damaged = |error| {
+        AuditError::Invalid(format!(
+            "{name} of the run is damaged: {}",
+            json_fault(&error)
+        ))
+    };
     serde_json::from_slice(&bytes).map(Some).map_err(damaged)
 }
 

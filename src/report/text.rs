@@ -318,7 +318,8 @@ pub fn converged(
         let time = format!("{}.{:01} s", seen.took_ms / 1000, seen.took_ms % 1000 / 100);
         let what = format!("{} ({time})", printable(&seen.seen.join("; ")));
         let tone = if seen.refused { Tone::Bad } else { Tone::Good };
-        text.push_str(&labelled(&paint.paint(tone, who), who, &what));
+        let who = printable(who);
+        text.push_str(&labelled(&paint.paint(tone, &who), &who, &what));
     }
     if let Some(meter) = meter {
         let (seconds, tenths) = (meter.down_ms / 1000, meter.down_ms % 1000 / 100);

@@ -2,7 +2,7 @@
 //!
 //! Every command that ends with a word about the node takes it from here.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde::Serialize;
@@ -14,8 +14,9 @@ use crate::node::facts::{UNUSABLE, UNUSABLE_SIGNER};
 use crate::node::inventory::{AuthorityState, Inventory, Scope};
 use crate::node::live_state::{Check, CheckKind, Obstacle, ObstacleKind, Outcome};
 use crate::node::profile::Profile;
+use crate::pki::digest::Digest;
 use crate::plan::Plan;
-use crate::plan::step::Slot;
+use crate::plan::step::{Commit, Slot, StepId};
 use crate::verify::Verification;
 
 /// What is to be said about a node, in one word.
@@ -67,28 +68,35 @@ pub enum Concern {
     Unseen,
 }
 
+/// The plan of a run, and the digest of what each of its steps wrote.
+pub type Task<'a> = (&'a Plan, Option<&'a BTreeMap<StepId, Option<Digest>>>);
+
 /// As [`judge`], at the end of a run. The operator did not leave out a certificate that was in order `before` it, and whose files
 /// another program has changed since.
 pub fn judge_run(
     verification: &Verification,
     (before, after): (Option<&Inventory>, &Inventory),
     profile: &Profile,
-    plan: Option<&Plan>,
+    task: Option<Task>,
 ) -> Verdict {
-    let mut verdict = judge(verification, after, profile, plan);
-    if let Some((before, plan)) = before
-        .zip(plan)
+    let mut verdict = judge(verification, after, profile, task.map(|(plan, _)| plan));
+    if let Some((before, task)) = before
+        .zip(task)
         .filter(|_| verdict.word == Word::DoesNotWork)
     {
         let (then, now) = (broken(&super::verify(before)), broken(verification));
         let mut newly = now.difference(&then);
-        verdict.achieved &= !newly.any(|id| is_changed_by_others(id, (before, after), plan));
+        verdict.achieved &= !newly.any(|id| is_changed_by_others(id, (before, after), task));
     }
     verdict
 }
 
-/// Whether the files of a certificate or of its CA have changed, although the plan replaces neither.
-fn is_changed_by_others(id: &str, (before, after): (&Inventory, &Inventory), plan: &Plan) -> bool {
+/// Whether the files of a certificate or of its CA are neither as they were nor as the run wrote them.
+fn is_changed_by_others(
+    id: &str,
+    (before, after): (&Inventory, &Inventory),
+    (plan, written): Task,
+) -> bool {
     let leaf = before.credential(id);
     let ca = before.authority(leaf.map_or(id, |leaf| &leaf.signer));
     let of_leaf = leaf.map(|leaf| {
@@ -97,12 +105,23 @@ fn is_changed_by_others(id: &str, (before, after): (&Inventory, &Inventory), pla
     });
     let of_ca = ca.map(|ca| (&ca.id, vec![ca.cert_path.as_path(), &ca.key_path]));
     let digest = |look: &Inventory, file: &Path| look.version(file).map(|version| version.sha256);
+    let is_as_written = |commit: &Commit| {
+        let written = written.and_then(|written| *written.get(&commit.id)?);
+        let now = after.objects.get(&commit.at);
+        now.is_none_or(|now| now.present().map(|version| version.sha256) == written)
+    };
     of_leaf.into_iter().chain(of_ca).any(|(id, files)| {
-        let mut commits = plan.phases.commit.iter();
-        !commits.any(|commit| commit.credential == *id || files.contains(&commit.at.path()))
-            && files
+        let commits = plan.phases.commit.iter();
+        let own: Vec<&Commit> = commits
+            .filter(|commit| commit.credential == *id || files.contains(&commit.at.path()))
+            .collect();
+        if own.is_empty() {
+            files
                 .iter()
                 .any(|file| digest(before, file) != digest(after, file))
+        } else {
+            !own.into_iter().all(is_as_written)
+        }
     })
 }
 

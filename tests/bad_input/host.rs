@@ -37,7 +37,7 @@ fn a_full_root_disk_is_refused_with_the_free_and_needed_space() {
     let root = mount.fill(&expired());
     bounded_on(&root, &["run", "--yes"], &[])
         .exits(5)
-        .says("/var/lib/rescue-kit has 2 MiB free, backup and journal need 9 MiB")
+        .says("/var/lib/rescue-kit has 2 MiB free, and the run needs 9 MiB")
         .says("hint: free some space, or name another place: --state-dir DIR");
     assert!(!Path::new(&root).join("var/lib/rescue-kit").exists());
 }
@@ -48,7 +48,7 @@ fn a_full_state_disk_is_refused_with_the_free_and_needed_space() {
     let state = node.path("/var/lib/small");
     fs::create_dir(&state).unwrap();
     let _mount = Mount::memory_on(&state, "1m");
-    let text = "/var/lib/small has 1 MiB free, backup and journal need 9 MiB";
+    let text = "/var/lib/small has 1 MiB free, and the run needs 9 MiB";
     refused(
         &node,
         &["run", "--yes", "--state-dir", "var/lib/small"],
@@ -766,7 +766,8 @@ fn a_link_of_an_account_does_not_pass_a_directory_that_is_closed_to_it() {
         (755, 0, true),
         (750, 0, false),
         (750, 997, false),
-        (750, 998, true),
+        // A link can get any group in a set-group-ID directory.
+        (750, 998, false),
         (705, 997, false),
     ] {
         let node = Node::real("p256", "expired");

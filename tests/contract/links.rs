@@ -98,8 +98,9 @@ fn a_root_is_not_found_through_links_of_others_or_the_machine_itself() {
         lchown(path, Some(1000), Some(1000)).unwrap();
     }
     let inspect = |root: &Path| run(&["--root", root.to_str().unwrap(), "inspect"], &[]).exits(5);
-    inspect(&home.join("tree")).says(CHANGED);
-    inspect(&mine).says("is this machine itself");
+    inspect(&home.join("tree")).says("is a link");
+    inspect(&mine).says("is a link");
+    inspect(Path::new("/etc/..")).says("is this machine itself");
 }
 
 /// With a list of his own, he could have any file replaced.

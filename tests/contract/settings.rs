@@ -177,6 +177,17 @@ fn keys_and_programs_of_other_users_are_refused() {
     lchown(&home, Some(1000), Some(1000)).unwrap();
     let named = home.join("named");
     symlink(node.path("/etc/kubernetes/pki/ca.key"), &named).unwrap();
+    node.run(&[
+        "kit",
+        "build",
+        "--out",
+        "/nowhere",
+        "--binary",
+        named.to_str().unwrap(),
+    ])
+    .exits(5);
+    fs::remove_file(&named).unwrap();
+    fs::write(&named, "").unwrap();
     let (named, home) = (named.to_str().unwrap(), home.to_str().unwrap());
     let archive = node
         .path("/etc/kubernetes/admin.conf")

@@ -473,11 +473,11 @@ fn a_copied_tree_does_not_say_that_a_plan_was_applied() {
 
 #[test]
 fn the_operators_key_signs_no_records_on_a_stick() {
-    let script = r"ssh-keygen -q -t ed25519 -N '' -f key; cp -a root stick; set -- --root stick/root run --all --yes
+    let script = r"ssh-keygen -q -t ed25519 -N '' -f key; cp -a root stick; mkdir disk; mount --bind stick disk; set -- --root disk/root run --all --yes
         refused 'could be exchanged' $@ --sign-key key; rk $@ --sign-key key --state-dir $PWD/state
         mkdir -p stick/state root/var/lib/rescue-kit; mount --bind stick/state root/var/lib/rescue-kit
         refused 'could be exchanged' run --all --yes --sign-key key
-        rk $@; rk --root stick/root audit pack 2>&1 | grep -q '^warning: the audit repeats'";
+        rk $@; rk --root disk/root audit pack 2>&1 | grep -q '^warning: the audit repeats'";
     with_stick("ext4", script);
 }
 
@@ -499,7 +499,7 @@ fn no_link_of_a_copied_tree_leads_a_named_path_out_of_it() {
 fn a_directory_that_is_too_deep_for_realpath_hides_no_link() {
     let script = r#"deep=$(printf '%0200d/' $(seq 12)); mkdir -p root/$deep; ln -s $deep root/a; mkdir -p root/a/$deep; ln -s $deep root/a/b
         ln -s / root/a/b/out; ln -s a/b/out root/link; mkdir own; ln -s "$pki/ca.key" root/a/b/key; ln -s ../a/b/key root/etc/ca.key
-        refused 'too long' backup create --to "root/link$PWD/own"; refused 'too long' --root root/link inspect
+        refused 'too long' backup create --to "root/link$PWD/own"; refused 'is a link' --root root/link inspect
         rk csr generate --all --only apiserver --out requests; unset RESCUE_KIT_ROOT
         refused 'too long' csr sign requests --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key root/etc/ca.key"#;
     with_stick("ext4", script);
@@ -508,7 +508,9 @@ fn a_directory_that_is_too_deep_for_realpath_hides_no_link() {
 #[test]
 fn an_audit_is_not_packed_again_for_another_layout() {
     let script = r"export RESCUE_KIT_STATE_DIR=$PWD/state; rk run --all --yes; cp state/roots/*/runs/*/audit.tar.gz before
-        mkdir -p root/var/lib/rancher/k3s/server/tls; refused 'the run had the layout kubeadm' audit pack
+        mkdir -p root/var/lib/rancher/k3s/server/tls; rk audit pack; cmp before state/roots/*/runs/*/audit.tar.gz
+        # Earlier versions did not record the layout.
+        rm state/roots/*/runs/*/layout.json; refused 'the run had the layout kubeadm.* --profile kubeadm' audit pack
         rk audit pack --profile kubeadm; cmp before state/roots/*/runs/*/audit.tar.gz";
     with_stick("ext4", script);
 }
@@ -551,7 +553,7 @@ fn countless_files_of_an_account_prevent_no_restore() {
 
 #[test]
 fn sparse_files_of_an_account_fill_no_disk_in_a_restore() {
-    let script = r#"cp -a root stick; export RESCUE_KIT_ROOT=$PWD/stick/root; pki=$RESCUE_KIT_ROOT/etc/kubernetes/pki
+    let script = r#"cp -a root stick; mkdir disk; mount --bind stick disk; export RESCUE_KIT_ROOT=$PWD/disk/root; pki=$RESCUE_KIT_ROOT/etc/kubernetes/pki
         mkdir "$pki/etcd/x" copies; (cd "$pki/etcd/x"; truncate --size 8M $(seq 20)); chown -R 998 "$pki/etcd/x"
         ssh-keygen -q -t ed25519 -N '' -f key; rk backup create --to copies --encrypt-to key.pub >said; rm -r "$pki/etcd/x" "$pki/ca.key"
         rk --profile kubeadm backup restore copies/* --identity key --sha256 "$(cat copies/* | sha256sum | cut -c 1-64)" --yes; [ -s "$pki/ca.key" ]"#;
@@ -570,7 +572,7 @@ fn a_restored_directory_is_closed_until_it_has_its_owner() {
 /// On ext4 with blocks of 1 KiB, these fit only if the second one is set first.
 #[test]
 fn the_attributes_of_an_accounts_file_prevent_no_restore() {
-    let script = r#"cp -a root stick; export RESCUE_KIT_ROOT=$PWD/stick/root; pki=$RESCUE_KIT_ROOT/etc/kubernetes/pki
+    let script = r#"cp -a root stick; mkdir disk; mount --bind stick disk; export RESCUE_KIT_ROOT=$PWD/disk/root; pki=$RESCUE_KIT_ROOT/etc/kubernetes/pki
         touch "$pki/etcd/x"; chown 998 "$pki/etcd/x"
         python3 -c "
 import os, sys
@@ -610,6 +612,121 @@ entries = (1, 7, -1), (2, 7, 998), (4, 5, -1), (16, 7, -1), (32, 5, -1)
 os.setxattr(sys.argv[1], 'system.posix_acl_access', struct.pack('<I', 2) + b''.join(struct.pack('<HHi', *one) for one in entries))" "$pki/etcd"
         rk explain RK0303 | sed -n '/^Mend/,/former owner may/s/^  \$ //p' | sed "s,FILE,$pki/etcd," | sh -e
         cd "$pki/etcd"; if setpriv --reuid 998 --regid 998 --clear-groups ln -s /etc/shadow link; then exit 1; fi"#;
+    with_stick("ext4", script);
+}
+
+/// Defines `acl PATH access|default PERMISSIONS USER...`.
+const ACL: &str = r#"acl() { python3 -c "import os, struct, sys
+path, kind, may, *users = sys.argv[1:]
+entries = [(1, 7, -1)] + [(2, int(may), int(user)) for user in users] + [(4, 5, -1), (16, 5, -1), (32, 5, -1)]
+os.setxattr(path, 'system.posix_acl_' + kind, struct.pack('<I', 2) + b''.join(struct.pack('<HHi', *one) for one in entries))" "$@"; }
+"#;
+
+#[test]
+fn a_link_of_roots_in_the_directory_of_an_account_leads_only_to_its_files() {
+    let script = r#"key=$pki/etcd/peer.key; mv "$key" root/etc/shadow; cp root/etc/shadow before; ln -s /etc/shadow "$key"
+        chown 998 "$pki/etcd"; refused 'link of another user' run --all --yes --key new; cmp before root/etc/shadow
+        # That account counts as root.
+        chown -R 998 "$pki/.."; chown -h 0 "$key"; rk run --all --yes --key new; if cmp before root/etc/shadow; then exit 1; fi"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_link_of_an_account_passes_a_directory_with_an_acl_only_if_it_lies_below_it() {
+    let script = r#"key=$pki/etcd/peer.key; mkdir -p root/pods/data; chmod 755 root/pods; acl root/pods access 0 998
+        mv "$key" root/pods/data/k; ln -s /pods/data/k "$key"; chown -hR 998:998 root/pods/data "$key"
+        refused 'link of another user' run --all --yes
+        mv root/pods/data "$pki/etcd"; ln -sf data/k "$key"; chown -h 998:998 "$key"; chgrp 998 "$pki/etcd"; chmod 750 "$pki/etcd"; rk run --all --yes"#;
+    with_stick("ext4", &format!("{ACL}{script}"));
+}
+
+#[test]
+fn the_acls_of_an_account_prevent_no_restore() {
+    let script = r#"cp -a root stick; mkdir disk; mount --bind stick disk; export RESCUE_KIT_ROOT=$PWD/disk/root; pki=$RESCUE_KIT_ROOT/etc/kubernetes/pki; x=$pki/etcd/x
+        mkdir -p "$x/y" "$x/z" copies; touch "$x/y/f" "$x/z/f" "$x/large"; chown -R 998 "$x"
+        acl "$x/large" access 4 $(seq 5000 5099); acl "$x/y" access 4 $(seq 5000 5099); acl "$x/z" access 4 $(seq 5000 5039)
+        acl "$x" default 4 $(seq 6000 6039)
+        rk backup create --to copies | tr -s ' \n' ' ' | grep -q 'x/large.* has extended attributes that are too large'
+        rm -r "$x" "$pki/apiserver.crt"; rk backup restore copies/* --yes; [ -s "$pki/apiserver.crt" ]
+        [ "$(python3 -c "import os; print(*os.listxattr('$x/z'))")" = system.posix_acl_access ]"#;
+    with_stick("ext4", &format!("{ACL}{script}"));
+}
+
+#[test]
+fn a_restore_can_be_limited_to_some_paths() {
+    let script = r#"mkdir copies; mv "$pki" "$pki/../ssl"; ln -s ssl "$pki"; rk backup create --to copies
+        rm "$pki/apiserver.crt" "$pki/apiserver.key" "$pki/etcd/peer.crt" "$pki/etcd/server.crt"
+        rk backup restore copies/* --only-path /etc/kubernetes/pki/api --yes 2>said || [ $? = 2 ]; grep -q 'has no file at' said
+        rk backup restore copies/* --only-path /etc/kubernetes/pki/apiserver.crt --only-path /etc/kubernetes/ssl/etcd/ --yes --check --output json >plan
+        grep -q peer.crt plan; if grep -q '"/etc/kubernetes/[a-z]*/apiserver.key"' plan; then exit 1; fi
+        rk backup restore copies/* --only-path /etc/kubernetes/pki/apiserver.crt --only-path /etc/kubernetes/ssl/etcd/ --yes
+        cd "$pki"; [ -s apiserver.crt ]; [ -s etcd/peer.crt ]; [ -s etcd/server.crt ]; [ ! -e apiserver.key ]; cd - >/dev/null
+        rm "$pki"; rk --profile kubeadm backup restore copies/* --sha256 "$(cat copies/* | sha256sum | cut -c-64)" --only-path /etc/kubernetes/pki/apiserver.key --yes
+        [ -s "$pki/apiserver.key" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_restore_that_has_no_room_for_sparse_files_is_refused_before_it_begins() {
+    let script = r#"cp -a root stick; mkdir disk; mount --bind stick disk; export RESCUE_KIT_ROOT=$PWD/disk/root; pki=$RESCUE_KIT_ROOT/etc/kubernetes/pki
+        mkdir copies; (cd "$pki/etcd"; truncate --size 15M a b c d e); rk backup create --to copies; rm "$pki"/etcd/? "$pki/apiserver.crt"
+        refused 'MiB free' backup restore copies/* --yes
+        fallocate --length 40M disk/full
+        refused 'MiB free.* --only-path' --state-dir "$PWD/state" backup restore copies/* --sha256 "$(cat copies/* | sha256sum | cut -c-64)" --yes
+        rk backup restore copies/* --only-path /etc/kubernetes/pki/apiserver.crt --yes; [ -s "$pki/apiserver.crt" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn an_account_does_not_choose_the_keys_of_root_that_a_plain_copy_leaves_out() {
+    let script = r#"openssl x509 -in "$pki/apiserver.crt" -noout -pubkey >public; echo basicConstraints=CA:TRUE >extensions; mkdir copies
+        openssl x509 -new -subj /CN=x -force_pubkey public -key "$pki/etcd/ca.key" -extfile extensions -out "$pki/etcd/x"; cat "$pki/apiserver.crt" >>"$pki/etcd/ca.crt"
+        chown 998 "$pki/etcd/x" "$pki/etcd/ca.crt"; rk backup create --to copies; tar -tf copies/* >names; grep -q pki/apiserver.key names; if grep ca.key names; then exit 1; fi"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_run_whose_new_ca_is_exchanged_is_no_success() {
+    let script = r#"echo 'nameConstraints=critical,permitted;DNS:other.test' >extensions; status=0
+        openssl x509 -in "$pki/etcd/ca.crt" -key "$pki/etcd/ca.key" -preserve_dates -out limited -extfile extensions
+        RESCUE_KIT_FAIL="outcome:c01:forward=move $PWD/limited $pki/etcd/ca.crt" rk ca renew etcd-ca --yes || status=$?
+        [ ! -e limited ]; [ $status = 7 ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_root_that_is_a_link_is_refused() {
+    let script = r#"mkdir trees; ln -s /proc/self/fd/4/../../../../../../../.. trees/a; ln -s ../root trees/b; ln -s .. trees/c
+        for root in trees/a trees/b/ trees/b/. trees/c/root; do refused 'is a link, and --root follows none' --root $root inspect; done
+        refused 'is a link' --root trees/b inspect; eval "$(tr -s ' \\\n' ' ' <~/said | grep -o 'stat -c %N [^ ]*')" | grep -q '\.\./root'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_copied_tree_neither_advertises_nor_gets_a_backup_of_this_machine() {
+    let script = r#"mkdir copies; openssl rand -hex 16 >root/etc/machine-id; cp -a root other; openssl rand -hex 16 >other/etc/machine-id
+        rk backup create --to copies; set -- --root other backup restore copies/* --sha256 "$(sha256sum copies/* | cut -c-64)" --yes --check
+        rk "$@"; cp -a /etc machine; cp root/etc/machine-id machine; mount --bind machine /etc; refused 'from this machine' "$@"; umount /etc
+        rk run --all --yes --backup-to copies | grep -q copies/backup-; rk rollback --yes >said; if grep copies/backup- said; then exit 1; fi
+        rk audit show 2>&1 >/dev/null | grep -q 'copied files say'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_copied_tree_does_not_change_the_audit_of_a_run_that_is_kept_outside_of_it() {
+    let script = r#"units=root/etc/systemd/system; mkdir -p $units; export RESCUE_KIT_STATE_DIR=$PWD/state RESCUE_KIT_NOW="$(date -u -d '400 days' +%FT%TZ)"
+        for file in "$pki"/../manifests/*; do
+            name=$(basename "$file" .yaml); printf '[Service]\nExecStart=/usr/bin/%s %s\n' $name "$(sed -n 's/^ *- \(--.*\)/\1/p' "$file" | xargs)" >$units/$name.service; rm "$file"
+        done
+        rk run --yes --skip scheduler.conf; cp state/roots/*/runs/*/audit.tar.gz first; rk audit report >report
+        rm $units/kube-scheduler.service; rk audit pack; cmp first state/roots/*/runs/*/audit.tar.gz; rk audit report | cmp - report"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_node_that_is_named_like_the_manifest_keeps_no_other_from_its_certificate() {
+    let script = r#"mkdir -p all/manifest.json; rk csr generate --all --only apiserver --out all/cp1
+        rk csr sign all --many --partial --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" || true; [ -s all/cp1/apiserver.crt ]"#;
     with_stick("ext4", script);
 }
 
@@ -1136,7 +1253,8 @@ fn a_certificate_of_another_account_lets_no_key_of_root_into_a_plain_copy() {
 #[test]
 fn the_beginning_of_a_rotation_names_the_cas_that_it_leaves_out() {
     let script = r#"rm "$pki/../manifests/etcd.yaml" "$pki"/etcd/server.crt "$pki"/etcd/ca.key
-        rk ca rotate begin --out new --yes 2>&1 | grep 'not rotated: etcd-ca'"#;
+        rk ca rotate begin --out new --yes 2>&1 | grep -q 'not rotated: etcd-ca.*ca rotate begin etcd-ca'
+        rk ca rotate begin etcd-ca --out other --yes; [ -s other/etcd-ca.key ]"#;
     with_stick("ext4", script);
 }
 

@@ -16,6 +16,7 @@ pub fn refuse_leaving(root: &Path, matches: &ArgMatches) -> Result<(), Failure> 
     if absolute(root) == Path::new("/") {
         return Ok(());
     }
+    refuse_linked_root(root)?;
     for id in matches.ids().map(clap::Id::as_str) {
         let paths = matches.try_get_many::<PathBuf>(id).ok().flatten();
         for path in paths.into_iter().flatten() {
@@ -27,6 +28,26 @@ pub fn refuse_leaving(root: &Path, matches: &ArgMatches) -> Result<(), Failure> 
     }
     let inner = matches.subcommand();
     inner.map_or(Ok(()), |(_, inner)| refuse_leaving(root, inner))
+}
+
+/// Refuses a link on the path of a root. It may have been copied with the tree, and can lead to this machine or to another tree, also to a
+/// different place each time that it is followed. Links in `/` are the system's own, such as `/home`.
+fn refuse_linked_root(root: &Path) -> Result<(), Failure> {
+    // With a slash at its end, the name of a link means its target.
+    let path: PathBuf = absolute(root).components().collect();
+    let is_own = |link: &Path| link.parent() == Some(Path::new("/"));
+    let links = path
+        .ancestors()
+        .filter(|part| part.is_symlink() && !is_own(part));
+    let Some(link) = links.last() else {
+        return Ok(());
+    };
+    let text = format!("{} is a link, and --root follows none", link.display());
+    let hint = format!(
+        "name the directory itself, if you mean it; to see where the link leads: stat -c %N {}",
+        quoted_path(link)
+    );
+    Err(Failure::new(Exit::Refused, text, hint))
 }
 
 /// Refuses a path whose links pass a directory with more than `PATH_MAX` bytes. The kernel follows it, but `realpath` cannot say where to.

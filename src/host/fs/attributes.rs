@@ -6,10 +6,11 @@ use std::path::PathBuf;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use rustix::fs::XattrFlags;
+use rustix::fs::{OFlags, XattrFlags};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
+use super::descriptor::open_noatime;
 use super::{StoreError, retry};
 
 /// Attributes that belong to one inode or one content. The security label is set on its own.
@@ -26,16 +27,14 @@ const MOST_BYTES: usize = 128 << 10;
 
 /// The most bytes in the attributes of another account's file with which more than [`ALWAYS_KEPT`] are kept. The
 /// smallest block of ext4 may take more in one order only, or not twice, as a new directory inherits a default ACL. The account could so
-/// make every restore and rollback fail.
+/// make every restore and rollback fail. Its ACL may not be larger either, because the journal repeats it for each step.
 const MOST_OF_ACCOUNT: usize = 480;
 
+const ACL: &str = "system.posix_acl_access";
+const NFS_ACL: &str = "system.nfs4_acl";
+
 /// Who may use a file, and what only root can set.
-const ALWAYS_KEPT: [&str; 4] = [
-    "system.posix_acl_access",
-    "system.nfs4_acl",
-    "security.",
-    "trusted.",
-];
+const ALWAYS_KEPT: [&str; 4] = [ACL, NFS_ACL, "security.", "trusted."];
 
 /// What ext4 needs for an attribute besides its name and value, at most.
 const OVERHEAD: usize = 24;
@@ -66,6 +65,22 @@ pub(super) fn read_with(
     file: BorrowedFd<'_>,
     prefix: &str,
 ) -> Result<BTreeMap<String, String>, Errno> {
+    let (mut found, size) = all(file, prefix)?;
+    if size > MOST_OF_ACCOUNT && ![0, geteuid().as_raw()].contains(&rustix::fs::fstat(file)?.st_uid)
+    {
+        found.retain(|name, _| ALWAYS_KEPT.iter().any(|kept| name.starts_with(kept)));
+        if found
+            .get(ACL)
+            .is_some_and(|text| base64::decoded_len_estimate(text.len()) > MOST_OF_ACCOUNT)
+        {
+            return Err(Errno::TOOBIG);
+        }
+    }
+    Ok(found)
+}
+
+/// The same whoever owns the file, with the room that they need.
+fn all(file: BorrowedFd<'_>, prefix: &str) -> Result<(BTreeMap<String, String>, usize), Errno> {
     let (mut found, mut room, mut size) = (BTreeMap::new(), MOST_BYTES, 0);
     for name in names(file)?
         .into_iter()
@@ -82,11 +97,7 @@ pub(super) fn read_with(
             Err(error) => return Err(error),
         }
     }
-    if size > MOST_OF_ACCOUNT && ![0, geteuid().as_raw()].contains(&rustix::fs::fstat(file)?.st_uid)
-    {
-        found.retain(|name, _| ALWAYS_KEPT.iter().any(|kept| name.starts_with(kept)));
-    }
-    Ok(found)
+    Ok((found, size))
 }
 
 /// Gives a file exactly the wanted attributes. A new file may have inherited others from its directory.
@@ -95,7 +106,7 @@ pub(super) fn set(file: &OwnedFd, wanted: &BTreeMap<String, String>) -> Result<(
         let name = name.to_owned();
         move |source| AttributeError { name, source }
     };
-    let present = read(file.as_fd()).map_err(failed("*"))?;
+    let (present, _) = all(file.as_fd(), "").map_err(failed("*"))?;
     for name in present.keys().filter(|name| !wanted.contains_key(*name)) {
         retry(|| rustix::fs::fremovexattr(file, name.as_str())).map_err(failed(name))?;
     }
@@ -124,8 +135,7 @@ pub(super) enum Writer {
 pub(super) fn acl_writer(file: BorrowedFd<'_>) -> Option<Writer> {
     // A handle that was opened with O_PATH gives no attributes itself.
     let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-    let acl =
-        value(|buffer| rustix::fs::getxattr(&path, "system.posix_acl_access", buffer)).ok()?;
+    let acl = value(|buffer| rustix::fs::getxattr(&path, ACL, buffer)).ok()?;
     let (entries, _) = acl.get(4..)?.as_chunks::<8>();
     entries.iter().find_map(|entry| match *entry {
         // Root may write anyway, and must not hide who else may.
@@ -138,6 +148,13 @@ pub(super) fn acl_writer(file: BorrowedFd<'_>) -> Option<Writer> {
         },
         _ => None,
     })
+}
+
+/// Whether more than the mode may say who can use the directory of a handle.
+pub(super) fn has_acl(directory: BorrowedFd<'_>) -> bool {
+    let open = open_noatime(directory, ".".as_ref(), OFlags::DIRECTORY);
+    let listed = open.and_then(|open| names(open.as_fd()));
+    !listed.is_ok_and(|names| names.iter().all(|name| name != ACL && name != NFS_ACL))
 }
 
 fn names(file: BorrowedFd<'_>) -> Result<Vec<String>, Errno> {

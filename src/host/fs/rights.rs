@@ -3,9 +3,13 @@
 //! A user can swap a directory of his for a link at any time, and a file of his can name any other file. With root's rights, both
 //! would open files that are closed to him.
 
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::ffi::OsString;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Component, Path, PathBuf};
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use rustix::fs::{AtFlags, FileType, Stat, fstat, major, minor, statat};
@@ -32,6 +36,13 @@ const USERS: u32 = 100;
 /// The account `nobody`.
 pub const NOBODY: u32 = 65534;
 
+/// Whether any thread was started with the rights of a user. Until then, none needs to ask the kernel whose it has.
+static HAS_ACTED: AtomicBool = AtomicBool::new(false);
+
+/// The paths that only root can change, as far as one look at a node has found them.
+#[derive(Default)]
+pub struct OfRoot(RefCell<HashSet<OsString>>);
+
 /// The rights with which a file is read or written.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Rights {
@@ -50,6 +61,7 @@ impl Rights {
         if !geteuid().is_root() {
             return Ok(act());
         }
+        HAS_ACTED.store(true, Ordering::Relaxed);
         // Linux has credentials for each thread. The real user stays root, so that the user cannot send signals.
         let become_user = || {
             set_thread_groups(&[])?;
@@ -159,7 +171,7 @@ fn has_own_group(stat: &Stat) -> bool {
 pub(super) fn acts_for_user() -> bool {
     // No thread changes its real user.
     static REAL: LazyLock<Uid> = LazyLock::new(getuid);
-    geteuid() != *REAL
+    HAS_ACTED.load(Ordering::Relaxed) && geteuid() != *REAL
 }
 
 /// Refuses the kernel's files about processes to a thread with the rights of a user. No file of a user is there, but he can lead to one with
@@ -287,7 +299,7 @@ impl Disk {
         trusted: [u32; 2],
     ) -> Result<Rights, StoreError> {
         check(directory)?;
-        if self.has_secrets() || self.is_plainly_roots(directory) {
+        if self.has_secrets() || self.is_plainly_roots(directory, &OfRoot::default()) {
             return Ok(Rights::Own);
         }
         let mut rights = Rights::Own;
@@ -357,28 +369,41 @@ impl Disk {
 
     /// Whether each part of a path exists, is no link, and is closed to all but root. Nobody can change what lies behind such a part, so it
     /// need not be opened, which would take three times as long.
-    fn is_plainly_roots(&self, path: &Path) -> bool {
+    fn is_plainly_roots(&self, path: &Path, known: &OfRoot) -> bool {
         let is_closed = |stat: Stat| {
             stat.st_uid == 0
                 && stat.st_mode & 0o022 == 0
                 && file_type(&stat) != FileType::Symlink
                 && is_on_root_file_system(&stat)
         };
-        let mut passed = PathBuf::new();
-        fstat(self.handle()).is_ok_and(is_closed)
-            && path.components().skip(1).all(|part| {
+        let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::EMPTY_PATH;
+        let (mut passed, mut known) = (PathBuf::new(), known.0.borrow_mut());
+        path.components().all(|part| {
+            if part != Component::RootDir {
                 passed.push(part);
-                part != Component::ParentDir
-                    && statat(self.handle(), &passed, AtFlags::SYMLINK_NOFOLLOW)
-                        .is_ok_and(is_closed)
-            })
+            }
+            known.contains(passed.as_os_str())
+                || part != Component::ParentDir
+                    && statat(self.handle(), &passed, flags).is_ok_and(is_closed)
+                    && known.insert(passed.clone().into())
+        })
     }
 
     /// Returns the rights for reading the file at `path`. Besides root, the user `trusted` may own files and directories.
     pub fn rights_at(&self, path: &Path, trusted: u32) -> Result<Rights, StoreError> {
+        self.rights_knowing(path, trusted, &OfRoot::default())
+    }
+
+    /// The same for one of many paths.
+    pub fn rights_knowing(
+        &self,
+        path: &Path,
+        trusted: u32,
+        known: &OfRoot,
+    ) -> Result<Rights, StoreError> {
         check(path)?;
         let mut rights = Rights::Own;
-        if self.has_secrets() || self.is_plainly_roots(path) {
+        if self.has_secrets() || self.is_plainly_roots(path, known) {
             return Ok(rights);
         }
         let mut path = path.to_path_buf();

@@ -4,7 +4,7 @@
 //! and more than 40 links are an error.
 //!
 //! A link of another user may lead only into directories of that user. Otherwise the account of etcd, which owns the directory with its
-//! certificates, could make root read and replace any file.
+//! certificates, could make root read and replace any file. A link of root's in such a directory counts as that user's, who can rename it.
 
 use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
@@ -12,13 +12,13 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Component, Path, PathBuf};
 
-use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, Stat};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, Stat, fstat, statat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
 use super::descriptor::file_type;
-use super::retry;
 use super::rights::{acts_for_user, is_of_process};
+use super::{attributes, retry};
 
 /// The error for a link of another user that leads out of his directories.
 pub(super) const ESCAPES: Errno = Errno::XDEV;
@@ -69,53 +69,90 @@ impl Resolver {
                 other => return other,
             }
         }
-        confined(root, path, Vec::new())
+        confined(root, path, &[])
     }
 }
 
-/// The user and the group of a link.
-pub(super) type Owner = (u32, u32);
+/// Whoever owns this directory can exchange the manifests, and so counts as root. kubespray gives it to `kube`, with links of root's.
+const MANIFESTS: &str = "etc/kubernetes";
 
-/// The owner of a link, unless that is root or the user of this thread.
-fn other_owner(link: &Stat) -> Option<Owner> {
-    Some((link.st_uid, link.st_gid)).filter(|(uid, _)| *uid != 0 && *uid != geteuid().as_raw())
+/// A link that another user than root and that of this thread controls.
+pub(super) struct Foreign {
+    uid: u32,
+    /// The directory of the link.
+    directory: OwnedFd,
 }
 
-/// Opens a directory that must lie in one of each user whose link led there: the `owners` so far, and those on this path.
+impl Foreign {
+    fn of(
+        root: BorrowedFd<'_>,
+        directory: BorrowedFd<'_>,
+        link: &Stat,
+    ) -> Result<Option<Self>, Errno> {
+        let is_other = |uid: &u32| ![0, geteuid().as_raw()].contains(uid);
+        let is_like_root = |uid: u32| {
+            statat(root, MANIFESTS, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|stat| stat.st_uid == uid)
+        };
+        let above = fstat(directory).map_err(|_| Errno::ACCESS)?.st_uid;
+        let uid = Some(link.st_uid)
+            .filter(is_other)
+            .or_else(|| Some(above).filter(|uid| is_other(uid) && !is_like_root(*uid)));
+        let foreign = |uid| {
+            Ok(Self {
+                uid,
+                directory: reopen(directory, ".")?,
+            })
+        };
+        uid.map(foreign).transpose()
+    }
+
+    fn owns(&self, directory: BorrowedFd<'_>) -> bool {
+        fstat(directory).is_ok_and(|stat| stat.st_uid == self.uid)
+    }
+
+    /// Whether the user can certainly enter a directory. A container can have files with his number behind one that is closed to him.
+    /// His groups are not known.
+    fn can_enter(&self, directory: BorrowedFd<'_>) -> bool {
+        fstat(directory).is_ok_and(|stat| {
+            let search = if stat.st_gid == 0 { 0o001 } else { 0o011 };
+            stat.st_uid == self.uid
+                || stat.st_mode & search == search && !attributes::has_acl(directory)
+                || self.is_below(&stat)
+        })
+    }
+
+    fn is_below(&self, directory: &Stat) -> bool {
+        let up = |below: &OwnedFd| reopen(below.as_fd(), "..").ok();
+        let above = std::iter::successors(reopen(self.directory.as_fd(), ".").ok(), up);
+        let mut above = above.take(MOST_STEPS).filter_map(|one| fstat(one).ok());
+        above.any(|one| (one.st_dev, one.st_ino) == (directory.st_dev, directory.st_ino))
+    }
+}
+
+fn reopen(directory: BorrowedFd<'_>, name: &str) -> Result<OwnedFd, Errno> {
+    retry(|| rustix::fs::openat(directory, name, HANDLE, Mode::empty()))
+}
+
+/// Opens a directory that must lie in one of each user whose link led there: the `earlier` ones, and those on this path.
 pub(super) fn confined(
     root: BorrowedFd<'_>,
     path: &Path,
-    mut owners: Vec<Owner>,
+    earlier: &[Foreign],
 ) -> Result<OwnedFd, Errno> {
-    // A user owns the directories of his processes, and can make their files and links seem to be root's.
-    let mut is_by_process = false;
-    let parents = descend(root, path, !owners.is_empty(), |file, stat| {
-        is_by_process |= !owners.is_empty() && is_of_process(file);
-        if file_type(stat) == FileType::Symlink {
-            owners.extend(other_owner(stat));
-        }
-    })?;
-    for (uid, gid) in owners {
-        let inside = parents
+    let parents = descend(root, path, !earlier.is_empty(), |_, _| ())?;
+    let inside = || {
+        parents
             .inside
             .iter()
-            .map(|(_, directory)| directory.as_fd());
-        let is_his = |directory| rustix::fs::fstat(directory).is_ok_and(|stat| stat.st_uid == uid);
-        // A container can have files with the same number behind a directory that is closed to him. Only the group of his link is known
-        // to be one of his.
-        let is_open = |directory| {
-            rustix::fs::fstat(directory).is_ok_and(|stat| {
-                let search = match stat.st_gid {
-                    0 => 0o001,
-                    group if group == gid => 0o010,
-                    _ => 0o011,
-                };
-                stat.st_uid == uid || stat.st_mode & search == search
-            })
-        };
-        if is_by_process || !inside.clone().all(is_open) || !inside.chain([root]).any(is_his) {
-            return Err(ESCAPES);
-        }
+            .map(|(_, directory)| directory.as_fd())
+    };
+    let stays = |link: &Foreign| {
+        !parents.is_by_process
+            && inside().all(|directory| link.can_enter(directory))
+            && inside().chain([root]).any(|directory| link.owns(directory))
+    };
+    if !earlier.iter().chain(&parents.links).all(stays) {
+        return Err(ESCAPES);
     }
     parents.open()
 }
@@ -143,17 +180,20 @@ pub(super) fn walk_with(
 fn descend<'a>(
     root: BorrowedFd<'a>,
     path: &Path,
-    mut is_by_user: bool,
+    is_by_user: bool,
     mut pass: impl FnMut(BorrowedFd<'_>, &Stat),
 ) -> Result<Parents<'a>, Errno> {
     let mut parents = Parents {
         root,
         inside: Vec::new(),
+        links: Vec::new(),
+        is_by_process: false,
     };
     let mut ahead: VecDeque<OsString> = components(path).collect();
     let (mut links, mut steps) = (0, 0);
     while let Some(name) = ahead.pop_front() {
         steps += 1;
+        let is_by_user = is_by_user || !parents.links.is_empty();
         if steps + ahead.len() > MOST_STEPS {
             return Err(Errno::LOOP);
         }
@@ -161,7 +201,7 @@ fn descend<'a>(
             parents.inside.pop();
             // Whoever decides by the last directory must see this one again.
             if let Some((_, directory)) = parents.inside.last() {
-                let stat = rustix::fs::fstat(directory).map_err(|_| Errno::ACCESS)?;
+                let stat = fstat(directory).map_err(|_| Errno::ACCESS)?;
                 pass(directory.as_fd(), &stat);
             }
             continue;
@@ -170,11 +210,7 @@ fn descend<'a>(
             // As the kernel says for the magic links there.
             return Err(Errno::LOOP);
         }
-        let mut note = |file: BorrowedFd<'_>, stat: &Stat| {
-            is_by_user |= file_type(stat) == FileType::Symlink && other_owner(stat).is_some();
-            pass(file, stat);
-        };
-        let Some(target) = parents.enter(name, &mut note)? else {
+        let Some(target) = parents.enter(name, is_by_user, &mut pass)? else {
             continue;
         };
         links += 1;
@@ -205,17 +241,19 @@ pub(super) fn entry(directory: BorrowedFd<'_>, name: &OsStr) -> Result<(OwnedFd,
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let entry = retry(|| rustix::fs::openat(directory, name, flags, Mode::empty()))?;
     // A user's file system can return any error, also that there is nothing.
-    let stat = rustix::fs::fstat(&entry).map_err(|_| Errno::ACCESS)?;
+    let stat = fstat(&entry).map_err(|_| Errno::ACCESS)?;
     Ok((entry, stat))
 }
 
-/// The target of a link and its [`other_owner`], both from one handle: the name may be exchanged at any time.
+/// The target of a link and who else controls it, both from one handle: the name may be exchanged at any time.
 pub(super) fn link_with_owner(
+    root: BorrowedFd<'_>,
     directory: BorrowedFd<'_>,
     name: &OsStr,
-) -> Result<(PathBuf, Option<Owner>), Errno> {
+) -> Result<(PathBuf, Option<Foreign>), Errno> {
     let (link, stat) = entry(directory, name)?;
-    Ok((read_link(link.as_fd(), OsStr::new(""))?, other_owner(&stat)))
+    let target = read_link(link.as_fd(), OsStr::new(""))?;
+    Ok((target, Foreign::of(root, directory, &stat)?))
 }
 
 pub(super) fn read_link(directory: BorrowedFd<'_>, name: &OsStr) -> Result<PathBuf, Errno> {
@@ -227,6 +265,10 @@ pub(super) fn read_link(directory: BorrowedFd<'_>, name: &OsStr) -> Result<PathB
 struct Parents<'a> {
     root: BorrowedFd<'a>,
     inside: Vec<(OsString, OwnedFd)>,
+    /// The links of other users that were passed.
+    links: Vec<Foreign>,
+    /// Whether one led into `/proc`. A user owns the directories of his processes, and can make their files and links seem to be root's.
+    is_by_process: bool,
 }
 
 impl Parents<'_> {
@@ -237,24 +279,30 @@ impl Parents<'_> {
     }
 
     fn open(&self) -> Result<OwnedFd, Errno> {
-        retry(|| rustix::fs::openat(self.here(), ".", HANDLE, Mode::empty()))
+        reopen(self.here(), ".")
     }
 
     /// Enters `name`, or returns the target if it is a link.
     fn enter(
         &mut self,
         name: OsString,
+        is_by_user: bool,
         pass: &mut impl FnMut(BorrowedFd<'_>, &Stat),
     ) -> Result<Option<PathBuf>, Errno> {
         let (next, stat) = entry(self.here(), &name)?;
         pass(next.as_fd(), &stat);
-        match FileType::from_raw_mode(stat.st_mode) {
+        self.is_by_process |= is_by_user && is_of_process(next.as_fd());
+        match file_type(&stat) {
             FileType::Directory => {
                 self.inside.push((name, next));
                 Ok(None)
             },
-            // An empty name reads the link behind the handle itself, so that no other process can replace it in between.
-            FileType::Symlink => read_link(next.as_fd(), OsStr::new("")).map(Some),
+            FileType::Symlink => {
+                let foreign = Foreign::of(self.root, self.here(), &stat)?;
+                self.links.extend(foreign);
+                // An empty name reads the link behind the handle itself, so that no other process can replace it in between.
+                read_link(next.as_fd(), OsStr::new("")).map(Some)
+            },
             _ => Err(Errno::NOTDIR),
         }
     }
@@ -331,7 +379,7 @@ mod tests {
         for (path, want) in cases {
             let path = Path::new(path);
             let walked = walk(handle.as_fd(), path);
-            let inode = |fd: OwnedFd| rustix::fs::fstat(fd).unwrap().st_ino;
+            let inode = |fd: OwnedFd| fstat(fd).unwrap().st_ino;
             let kernel = Resolver::Kernel.directory(handle.as_fd(), path).map(inode);
             let steps = Resolver::Steps.directory(handle.as_fd(), path).map(inode);
             assert_eq!(kernel, steps, "{}", path.display());

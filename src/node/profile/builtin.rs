@@ -130,6 +130,9 @@ mod tests {
         for name in names() {
             let profile = load(text(name).unwrap()).unwrap();
             assert_eq!(profile.name, name);
+            let stored = serde_json::to_string(&profile).unwrap();
+            let read: Profile = serde_json::from_str(&stored).unwrap();
+            assert_eq!(format!("{read:?}"), format!("{profile:?}"));
             let own = recognition(name).unwrap();
             assert_eq!(format!("{:?}", own.detect), format!("{:?}", profile.detect));
             assert_eq!(title(name), Some(profile.title.as_str()));

@@ -44,8 +44,7 @@ pub(super) fn begin_access(
     let dir = target.state.run_dir(&runs::run_path(target, name), true)?;
     let begin = preparation::begin(target, name, &plan, options, directories, inventory)?;
     let run = Run::begin(dir, plan, begin, options.watch)?;
-    let before = run_dir::json(inventory);
-    run.dir.write(run_dir::BEFORE, before.as_bytes())?;
+    preparation::record_node(target, &run, &run_dir::json(inventory))?;
     Ok(run)
 }
 

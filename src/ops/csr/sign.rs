@@ -538,7 +538,8 @@ fn inside(root: &RunDir, name: &str, is_shared: bool) -> Result<Option<RunDir>, 
 
 /// Returns the empty name for the folder itself if it has a manifest, else the names of everything in it.
 fn folders(root: &RunDir, rights: Rights) -> Result<Vec<String>, StoreError> {
-    let is_one = root.exists(MANIFEST)?;
+    // A node can have that name, too.
+    let is_one = root.exists(MANIFEST)? && root.inside(MANIFEST)?.is_none();
     let names = if is_one {
         vec![MANIFEST.to_owned()]
     } else {

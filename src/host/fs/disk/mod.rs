@@ -98,7 +98,7 @@ impl Disk {
     pub(super) fn entry(&self, at: &Place) -> Result<Observed<DirEntry>, StoreError> {
         self.entry_by(at, |parent, owners| match owners {
             [] => self.directory(parent),
-            _ => walk::confined(self.handle(), parent, owners.to_vec()),
+            _ => walk::confined(self.handle(), parent, owners),
         })
     }
 
@@ -106,7 +106,7 @@ impl Disk {
     fn entry_by(
         &self,
         at: &Place,
-        open: impl Fn(&Path, &[walk::Owner]) -> Result<OwnedFd, Errno>,
+        open: impl Fn(&Path, &[walk::Foreign]) -> Result<OwnedFd, Errno>,
     ) -> Result<Observed<DirEntry>, StoreError> {
         let mut owners = Vec::new();
         let mut path = at.path().to_path_buf();
@@ -138,7 +138,7 @@ impl Disk {
                     stat,
                 }));
             }
-            let (target, owner) = match link_with_owner(directory.as_fd(), name) {
+            let (target, owner) = match link_with_owner(self.handle(), directory.as_fd(), name) {
                 Ok(link) => link,
                 Err(error) => return look::observed_error(error, at, last.as_deref()),
             };
@@ -291,7 +291,7 @@ impl Disk {
             Err(Errno::NOTDIR) => {},
             Err(error) => return Err(failed!(Read, path)(error)),
         }
-        let open = |parent: &Path, _: &[walk::Owner]| Ok(directory(parent)?.0);
+        let open = |parent: &Path, _: &[walk::Foreign]| Ok(directory(parent)?.0);
         match self.entry_by(&Place::File(path.to_path_buf()), open)? {
             Observed::Present(DirEntry {
                 path: found,
