@@ -30,16 +30,18 @@
       run_once: true
       tags: always
 
-    # A node chooses its name when it joins. As `localhost` it would get the tasks of the controller; as `workers` it would hide that group.
+    # A node chooses its name when it joins. As `localhost` it would get the tasks of the controller; as `workers` it would hide that group;
+    # as `cp1.yml` it would get the `host_vars` of cp1, such as its password for sudo.
     - name: Refuse names that mean something else to Ansible
       ansible.builtin.assert:
         that: rescue_kit_ambiguous | length == 0
         fail_msg: "give {{ rescue_kit_ambiguous | join(', ') }} another name in the inventory, and set its own as rescue_kit_node"
         quiet: true
       vars:
+        rescue_kit_listed: "{{ groups.control_planes | default([]) + groups.workers | default([]) + groups.given_up | default([]) }}"
         rescue_kit_ambiguous: >-
-          {{ (groups.control_planes | default([]) + groups.workers | default([]) + groups.given_up | default([]))
-          | intersect(['localhost', '127.0.0.1', '::1'] + groups | list) }}
+          {{ rescue_kit_listed | intersect(['localhost', '127.0.0.1', '::1'] + groups | list)
+          + rescue_kit_listed | select('search', '[.](ya?ml|json)$') | list }}
       run_once: true
       tags: always
 

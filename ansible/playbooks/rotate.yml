@@ -34,8 +34,8 @@
       ansible.builtin.assert:
         that: rescue_kit_etcd_only | intersect(groups.control_planes) | difference(groups.given_up | default([])) | length == 0
         fail_msg: >-
-          the hosts in etcd_only would get all new keys: put them into given_up, and do trust, sign and drop there by hand, with only the
-          files of etcd-ca from a control plane
+          the hosts in etcd_only would get all new keys: put them into given_up, and do trust, sign and drop there by hand, with etcd-ca.crt
+          from a control plane, and its key only where the former one is
         quiet: true
       run_once: true
 
@@ -52,8 +52,8 @@
       ansible.builtin.assert:
         that: rescue_kit_is_worker or rescue_kit_state.result.key_pairs | length > 0
         fail_msg: >-
-          this host is no control plane, but would get all new keys: take it out of control_planes, and do each phase there by hand, with
-          the files of etcd-ca only
+          this host is no control plane, but would get all new keys: take it out of control_planes, and do trust, sign and drop there by
+          hand, with etcd-ca.crt from a control plane, and its key only where the former one is
         quiet: true
 
     - name: Create the new keys

@@ -176,7 +176,7 @@ fn restore(
     let path = path.display().to_string();
     let (backup, origin) = if let Form::Archive(identity) = form {
         let keys = (identity, keeping.copies.passphrase_file.as_deref());
-        let (backup, origin) = accepted(context, &target, (archive, &path), approval, keys)?;
+        let (backup, origin) = accepted(context, &target, (archive, &path, only), approval, keys)?;
         (backup, Some(origin))
     } else {
         refuse_unsafe_copy(archive)?;
@@ -246,7 +246,7 @@ fn restore(
 fn accepted(
     context: &Context,
     target: &Target,
-    (archive, path): (&Path, &str),
+    (archive, path, only): (&Path, &str, &[String]),
     approval: &ApprovalArgs,
     (identity, passphrase_file): (Option<&Path>, Option<&Path>),
 ) -> Result<(Backup, Origin), Failure> {
@@ -254,7 +254,16 @@ fn accepted(
     let bytes = restore::read_backup(path)?;
     let approval = config::approval(approval, archive)?;
     let is_own = |digest| restore::is_own(target, digest);
-    let origin = origin::accept((Kind::Backup, Path::new(path)), &bytes, &approval, is_own)?;
+    let origin = match origin::accept((Kind::Backup, Path::new(path)), &bytes, &approval, is_own) {
+        // The usual hint is a whole command, which would restore everything.
+        Err(RescueError::Unknown { .. }) if !only.is_empty() => {
+            return Err(needs_digest(
+                archive,
+                "is no backup that this node recorded",
+            ));
+        },
+        other => other?,
+    };
     let digest = Digest::of(&bytes);
     if approval.typed.is_none() && restore::is_earlier_copy(target, Path::new(path), digest)? {
         return Err(needs_digest(

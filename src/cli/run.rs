@@ -227,12 +227,13 @@ pub(super) fn resume(
     name: Option<&str>,
     keeping: &Keeping,
 ) -> Result<Exit, Failure> {
-    let target = context.target()?;
+    let mut target = context.target()?;
     let _lock = target.lock()?;
     let name = match name {
         Some(name) => chosen(&target, name)?,
         None => runs::unfinished_run(&target)?.ok_or(RescueError::NoRun("resume"))?,
     };
+    rescue::take_layout_of_run(&mut target, &name)?;
     end(
         context,
         &target,
@@ -250,12 +251,13 @@ pub(super) fn rollback(
     (despite_expired, overwrite): (bool, bool),
     keeping: &Keeping,
 ) -> Result<Exit, Failure> {
-    let target = context.target()?;
+    let mut target = context.target()?;
     let _lock = target.lock()?;
     let name = match name {
         Some(name) => chosen(&target, name)?,
         None => runs::run_to_undo(&target)?,
     };
+    rescue::take_layout_of_run(&mut target, &name)?;
     if !despite_expired {
         let flag = if overwrite { " --overwrite" } else { "" };
         rescue::refuse_outage(&target, &name, &format!("rescue-kit rollback {name}{flag}"))?;

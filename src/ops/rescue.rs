@@ -941,6 +941,18 @@ pub fn recorded_layout(target: &Target, run: &Run) -> Result<Option<Profile>, Au
     audit::layout(run)
 }
 
+/// Judges copied files by the profile of the run that is finished or undone: by now they could seem to have another, or fewer components.
+pub fn take_layout_of_run(target: &mut Target, name: &str) -> Result<(), RescueError> {
+    if target.disk.is_live() || target.disk.has_secrets() {
+        return Ok(());
+    }
+    // A damaged record must not prevent a rollback.
+    if let Ok(Some(profile)) = recorded_layout(target, &runs::open_run(target, name)?) {
+        target.profile = profile;
+    }
+    Ok(())
+}
+
 pub(super) fn write_audit(
     target: &Target,
     run: &Run,

@@ -8,6 +8,7 @@ use zeroize::Zeroizing;
 use crate::apply::backup::{self, AuthorityKeys, Backup};
 use crate::apply::journal;
 use crate::apply::run_dir;
+use crate::host::encryption::is_encrypted;
 use crate::host::fs::{Disk, RunDir, StoreError, absolute, medium};
 use crate::host::parallel;
 use crate::node::inventory::{Inventory, Node, Rotations};
@@ -125,7 +126,7 @@ pub fn is_own(target: &Target, sha256: Digest) -> Result<bool, RescueError> {
         let run = runs::open_run(target, name);
         let dir = target.state.run_dir(&runs::run_path(target, name), false)?;
         if run.is_ok_and(|run| journal::backups(run.records()).any(|known| known == sha256))
-            || read_entry(&dir, run_dir::BACKUP)?.is_some_and(|kept| kept.sha256 == sha256)
+            || read_entry(&dir, run_dir::BACKUP)?.is_some_and(|(kept, _)| kept.sha256 == sha256)
         {
             return Ok(true);
         }
@@ -145,15 +146,18 @@ pub fn backups(target: &Target) -> Result<(Vec<Kept>, Vec<String>), RescueError>
     {
         let dir = target.state.run_dir(&backups_dir(target), false)?;
         match read_entry(&dir, &name)? {
-            Some(kept) if is_own(target, kept.sha256)? => all.push(kept),
-            other => others.extend(other.map(|kept| kept.path)),
+            Some((kept, true)) if is_own(target, kept.sha256)? => all.push(kept),
+            other => others.extend(other.map(|(kept, _)| kept.path)),
         }
     }
     for name in runs::run_names(target)? {
         let dir = target
             .state
             .run_dir(&runs::run_path(target, &name), false)?;
-        all.extend(read_entry(&dir, run_dir::BACKUP)?);
+        match read_entry(&dir, run_dir::BACKUP)? {
+            Some((kept, true)) => all.push(kept),
+            other => others.extend(other.map(|(kept, _)| kept.path)),
+        }
     }
     Ok((all, others))
 }
@@ -277,6 +281,13 @@ impl Chosen<'_> {
                 || matches!(place, Place::Entry(link) if Path::new(path).starts_with(link))
         };
         self.only.is_empty() || self.only.iter().any(is_named)
+    }
+
+    /// Whether a link leads to a named place. Other files of the backup would follow it to any other.
+    fn contains_target(&self, link: &Path, to: &Path) -> bool {
+        let target = link.parent().unwrap_or(link).join(to);
+        let is_plain = target.components().all(|part| part != Component::ParentDir);
+        self.only.is_empty() || is_plain && self.only.iter().any(|path| target.starts_with(path))
     }
 
     /// The first path of `only` at which the backup has nothing.
@@ -404,6 +415,16 @@ fn steps(
             },
             seen => seen,
         };
+        if version
+            .link
+            .as_ref()
+            .is_some_and(|to| !chosen.contains_target(path, to))
+        {
+            return Err(StoreError::Refused {
+                path: path.to_path_buf(),
+                why: "would become a link that leads out of the paths of --only-path".to_owned(),
+            });
+        }
         // Several paths can lead to one file.
         let parent = path.parent().unwrap_or(path);
         let parent = disk.real_path_within(parent, owner)?;
@@ -645,14 +666,16 @@ fn step(
     }
 }
 
-fn read_entry(dir: &RunDir, name: &str) -> Result<Option<Kept>, RescueError> {
+/// Also says whether the file is unencrypted, as all that a node keeps. A copied tree could pass another node's encrypted one off as its own.
+fn read_entry(dir: &RunDir, name: &str) -> Result<Option<(Kept, bool)>, RescueError> {
     let Some(bytes) = Backup::read(dir, name)? else {
         return Ok(None);
     };
     let path = dir.path().join(name).display().to_string();
-    Ok(Some(Kept {
+    let kept = Kept {
         path,
         size: bytes.len() as u64,
         sha256: Digest::of(&bytes),
-    }))
+    };
+    Ok(Some((kept, !is_encrypted(&bytes))))
 }

@@ -43,10 +43,15 @@ pub fn begin_rotation(
         ca::require_root(target, authority, old)?;
         files.extend(successor(authority, old, options, inventory.at)?);
     }
+    // etcd can have the cluster's CA under another id.
+    let is_rotated = |known: &AuthorityState| {
+        let mut rotated = inventory.authorities.iter().filter(named);
+        rotated.any(|other| other.cert_path == known.cert_path)
+    };
     let left = inventory
         .authorities
         .iter()
-        .filter(|known| options.ids.is_empty() && !named(known));
+        .filter(|known| options.ids.is_empty() && !is_rotated(known));
     let left = left.map(|known| known.id.clone()).collect();
     Ok((ca::write_all(out, files, Readers::OwnerAlone)?, left))
 }

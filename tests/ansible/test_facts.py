@@ -38,6 +38,7 @@ class Names(unittest.TestCase):
         for name, refusal in (
             ("cp1", "is in control_planes and in workers"),
             ("localhost", "give localhost another name"),
+            ("cp1.yml", "give cp1.yml another name"),
             ("w1 rescue_kit_signer=w1", "rescue_kit_signer must be in control_planes"),
         ):
             with self.subTest(name), tempfile.TemporaryDirectory() as home:

@@ -661,8 +661,26 @@ fn a_restore_can_be_limited_to_some_paths() {
         grep -q peer.crt plan; if grep -q '"/etc/kubernetes/[a-z]*/apiserver.key"' plan; then exit 1; fi
         rk backup restore copies/* --only-path /etc/kubernetes/pki/apiserver.crt --only-path /etc/kubernetes/ssl/etcd/ --yes
         cd "$pki"; [ -s apiserver.crt ]; [ -s etcd/peer.crt ]; [ -s etcd/server.crt ]; [ ! -e apiserver.key ]; cd - >/dev/null
-        rm "$pki"; rk --profile kubeadm backup restore copies/* --sha256 "$(cat copies/* | sha256sum | cut -c-64)" --only-path /etc/kubernetes/pki/apiserver.key --yes
+        rm "$pki"; set -- --profile kubeadm backup restore copies/* --sha256 "$(cat copies/* | sha256sum | cut -c-64)" --yes
+        refused 'leads out of the paths' "$@" --only-path /etc/kubernetes/pki/apiserver.key
+        rk "$@" --only-path /etc/kubernetes/pki --only-path /etc/kubernetes/ssl
         [ -s "$pki/apiserver.key" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_link_in_a_backup_leads_a_restore_out_of_the_named_paths() {
+    let script = r#"mkdir copies; cp -a root other; cd other/etc/kubernetes; echo evil >manifests/evil.yaml; ln -s /etc/kubernetes/manifests pki/a; ln -s a pki/b; cd ../../..
+        rk --root other backup create --to copies; set -- backup restore copies/* --only-path /etc/kubernetes/pki --yes
+        refused 'no backup that this node recorded' "$@"; if grep 'backup restore' ~/said; then exit 1; fi
+        refused 'leads out of the paths' "$@" --sha256 "$(cat copies/* | sha256sum | cut -c-64)"; [ ! -e "$pki/../manifests/evil.yaml" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_list_of_backups_has_no_digest_of_an_encrypted_file() {
+    let script = r#"ssh-keygen -q -t ed25519 -N '' -f key; rk backup create --to stick --encrypt-to key.pub; rk run --all --yes; cd root/var/lib/rescue-kit
+        mkdir -p backups; cp "$stick"/*.age backups; cp "$stick"/*.age runs/*/backup.tar.gz; rk backup list >~/list; [ ! -s ~/list ]"#;
     with_stick("ext4", script);
 }
 
@@ -719,14 +737,17 @@ fn a_copied_tree_does_not_change_the_audit_of_a_run_that_is_kept_outside_of_it()
             name=$(basename "$file" .yaml); printf '[Service]\nExecStart=/usr/bin/%s %s\n' $name "$(sed -n 's/^ *- \(--.*\)/\1/p' "$file" | xargs)" >$units/$name.service; rm "$file"
         done
         rk run --yes --skip scheduler.conf; cp state/roots/*/runs/*/audit.tar.gz first; rk audit report >report
-        rm $units/kube-scheduler.service; rk audit pack; cmp first state/roots/*/runs/*/audit.tar.gz; rk audit report | cmp - report"#;
+        rm $units/kube-scheduler.service; rk audit pack; cmp first state/roots/*/runs/*/audit.tar.gz; rk audit report | cmp - report
+        mkdir -p root/var/lib/rancher/k3s/server/tls; rk rollback --yes --output json | grep -q 'apiserver expired'"#;
     with_stick("ext4", script);
 }
 
 #[test]
 fn a_node_that_is_named_like_the_manifest_keeps_no_other_from_its_certificate() {
     let script = r#"mkdir -p all/manifest.json; rk csr generate --all --only apiserver --out all/cp1
-        rk csr sign all --many --partial --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" || true; [ -s all/cp1/apiserver.crt ]"#;
+        rk csr sign all --many --partial --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" || true; [ -s all/cp1/apiserver.crt ]
+        rm -r all/manifest.json all/cp1/apiserver.crt; touch all/manifest.json
+        rk csr sign all --node cp1,manifest.json --partial --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" || true; [ -s all/cp1/apiserver.crt ]"#;
     with_stick("ext4", script);
 }
 

@@ -11,6 +11,9 @@ use crate::cli::exit::Exit;
 use crate::host::fs::absolute;
 use crate::pki::name::quoted_path;
 
+/// The links that systems with a read-only `/` have.
+const OF_SYSTEM: [&str; 7] = ["/home", "/media", "/mnt", "/opt", "/root", "/srv", "/tmp"];
+
 /// Refuses every path among the arguments that a link of the tree leads out of it. The state directory is opened inside of the tree.
 pub fn refuse_leaving(root: &Path, matches: &ArgMatches) -> Result<(), Failure> {
     if absolute(root) == Path::new("/") {
@@ -31,11 +34,11 @@ pub fn refuse_leaving(root: &Path, matches: &ArgMatches) -> Result<(), Failure> 
 }
 
 /// Refuses a link on the path of a root. It may have been copied with the tree, and can lead to this machine or to another tree, also to a
-/// different place each time that it is followed. Links in `/` are the system's own, such as `/home`.
+/// different place each time that it is followed.
 fn refuse_linked_root(root: &Path) -> Result<(), Failure> {
     // With a slash at its end, the name of a link means its target.
     let path: PathBuf = absolute(root).components().collect();
-    let is_own = |link: &Path| link.parent() == Some(Path::new("/"));
+    let is_own = |link: &Path| OF_SYSTEM.iter().any(|own| link == Path::new(own));
     let links = path
         .ancestors()
         .filter(|part| part.is_symlink() && !is_own(part));

@@ -34,9 +34,9 @@ pub(super) fn unfinished(context: &Context, target: &Target, name: &str) -> Resu
     let below = items.len() + 1;
     loop {
         match interview.choose(&items).map_err(silence)? {
-            Reply::Given(0) => return take_up(context, target, name, Direction::Forward),
+            Reply::Given(0) => return take_up(context, name, Direction::Forward),
             Reply::Given(1) => match rescue::refuse_outage(target, name, "") {
-                Ok(()) => return take_up(context, target, name, Direction::Back),
+                Ok(()) => return take_up(context, name, Direction::Back),
                 Err(RescueError::Outage { outage, .. }) => {
                     let text = format!("{outage}; finish the run instead");
                     stderr(&labelled("not undone:", "not undone:", &printable(&text)));
@@ -64,12 +64,7 @@ pub(super) fn unfinished(context: &Context, target: &Target, name: &str) -> Resu
 }
 
 /// Finishes or undoes the run, like `rescue-kit resume` or `rescue-kit rollback`.
-fn take_up(
-    context: &Context,
-    target: &Target,
-    name: &str,
-    way: Direction,
-) -> Result<Exit, Failure> {
+fn take_up(context: &Context, name: &str, way: Direction) -> Result<Exit, Failure> {
     let verb = if way == Direction::Forward {
         "resume"
     } else {
@@ -78,13 +73,15 @@ fn take_up(
     let mut words = [verb, name, "--yes"].map(str::to_owned).to_vec();
     words.extend(options::typed(&given(context.global)));
     let words = context.typed(&words);
+    let mut target = context.target()?;
+    rescue::take_layout_of_run(&mut target, name)?;
     let arguments = parse(&words)?;
     let context = Context::new(&arguments.global, &words, true).guided();
     let _lock = target.lock()?;
     let done = execution::with_options(&context, &Keeping::default(), 0, |options| {
-        rescue::resume_or_roll_back(target, name, way, options)
+        rescue::resume_or_roll_back(&target, name, way, options)
     })??;
-    execution::warn_of_copied_records(target);
+    execution::warn_of_copied_records(&target);
     Ok(show(&context, &done))
 }
 
