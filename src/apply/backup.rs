@@ -513,7 +513,7 @@ impl<'a> Collector<'a> {
             Observed::Present(Kind::Directory | Kind::Link) if self.leaves_out(path)? => Ok(()),
             Observed::Present(Kind::Directory) => self.add_directory(path, depth),
             // A restore writes to the target of a link, and that target may be another place by then.
-            Observed::Present(Kind::Link) if self.is_among_others(path)? => {
+            Observed::Present(Kind::Link) if self.is_link_of_others(path)? => {
                 let why = "is a link that another account can change".to_owned();
                 self.left_out.insert(path.display().to_string(), why);
                 Ok(())
@@ -532,11 +532,13 @@ impl<'a> Collector<'a> {
         }
     }
 
-    fn is_among_others(&self, path: &Path) -> Result<bool, StoreError> {
-        Ok(self
-            .disk
-            .rights_at(path.parent().unwrap_or(path), self.owner)?
-            != Rights::Own)
+    fn is_link_of_others(&self, path: &Path) -> Result<bool, StoreError> {
+        let link = self.disk.metadata(path)?;
+        let is_of_other = link
+            .present()
+            .is_some_and(|link| ![0, self.owner].contains(&link.uid));
+        let above = path.parent().unwrap_or(path);
+        Ok(is_of_other || self.disk.rights_at(above, self.owner)? != Rights::Own)
     }
 
     /// Records mode and owner, for a restore that has to create the directory.

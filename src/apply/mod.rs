@@ -237,11 +237,28 @@ pub fn foreign_changes(run: &Run, disk: &Disk) -> Result<Vec<Place>, StoreError>
 /// the run directory.
 pub fn overwrite(run: &mut Run, disk: &Disk) -> Result<(), ApplyError> {
     let foreign = foreign_changes(run, disk)?;
+    let mut needed = 0;
     for place in &foreign {
-        if let Observed::Unknown(why) = disk.read(place)? {
-            let path = place.path().to_path_buf();
-            return Err(StoreError::Refused { path, why }.into());
+        match disk.read(place)? {
+            Observed::Absent => {},
+            Observed::Present((version, _)) => needed += version.size,
+            Observed::Unknown(why) => {
+                let path = place.path().to_path_buf();
+                return Err(StoreError::Refused { path, why }.into());
+            },
         }
+    }
+    // Sparse files cost their owner no room.
+    if needed > run.dir.free_bytes()? {
+        let why = format!(
+            "has no room for the {} MiB that other programs wrote",
+            needed >> 20
+        );
+        return Err(StoreError::Refused {
+            path: run.dir.path(),
+            why,
+        }
+        .into());
     }
     let commits = run.plan.phases.commit.clone().into_iter();
     for commit in commits.filter(|commit| foreign.contains(&commit.at)) {

@@ -23,7 +23,7 @@ use crate::pki::name::json_fault;
 use crate::pki::utc::Utc;
 use crate::plan::Plan;
 
-/// The largest plan or inventory of a run. It is a quarter of what [`RunDir::read`] takes: the journal repeats the names in the plan.
+/// The largest plan or inventory of a run. The journal repeats the names in the plan.
 const MOST_BYTES: usize = 16 << 20;
 
 pub const PLAN: &str = "plan.json";

@@ -15,6 +15,9 @@ use crate::host::fs::{RunDir, StoreError};
 /// The journal's file name in the run directory.
 pub const NAME: &str = "journal.jsonl";
 
+/// The largest journal that is read. It repeats the attributes of each file several times, and another account can enlarge them during a run.
+pub const LIMIT: u64 = 256 << 20;
+
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JournalFileError {
@@ -57,7 +60,7 @@ enum Tail {
 impl JournalFile {
     /// Opens the journal of a run and returns its complete lines. An absent journal has none.
     pub fn open(directory: &RunDir) -> Result<(Self, Vec<String>), JournalFileError> {
-        let bytes = directory.read(NAME)?.unwrap_or_default();
+        let bytes = directory.read_within(NAME, LIMIT)?.unwrap_or_default();
         let path = || directory.path().join(NAME);
         let mut lines = Vec::new();
         let mut whole = 0;

@@ -117,7 +117,7 @@ pub fn write_etcd(
     let data = inventory.facts.first("flag:etcd:data-dir");
     let data = data.map_or("/var/lib/etcd", |fact| &fact.value);
     let member = Path::new(data).join("member");
-    let files = files_below(target, &member)?;
+    let files = files_below(target, &member, &mut Vec::new())?;
     if files.is_empty() {
         return Err(failed(Path::new(data), CopyError::NoEtcd));
     }
@@ -145,7 +145,12 @@ pub fn write_etcd(
         return write(&to, readers, &name, &mut |file| Ok(etcd.snapshot(file)?));
     }
     // etcd may have begun another file of its log while it was asked.
-    let files = files_below(target, &member)?;
+    let mut links = Vec::new();
+    let files = files_below(target, &member, &mut links)?;
+    if let Some(path) = links.pop() {
+        let why = "is a link, so a copy of etcd's data would lack what is behind it".to_owned();
+        return Err(StoreError::Refused { path, why }.into());
+    }
     let name = format!("etcd-files-{run}.tar");
     write(&to, readers, &name, &mut |file| pack(target, &files, file))
 }
@@ -178,15 +183,20 @@ fn open(target: &Target, path: &Path) -> Result<Option<File>, StoreError> {
     target.disk.run_dir(directory, false)?.open(name)
 }
 
-/// All regular files below a directory of the node.
-fn files_below(target: &Target, directory: &Path) -> Result<Vec<PathBuf>, StoreError> {
+/// All regular files below a directory of the node. Adds the links there to `links`.
+fn files_below(
+    target: &Target,
+    directory: &Path,
+    links: &mut Vec<PathBuf>,
+) -> Result<Vec<PathBuf>, StoreError> {
     let mut files = Vec::new();
     for (name, kind) in target.disk.list(directory)? {
         let path = directory.join(name);
         match kind {
-            Kind::Directory => files.extend(files_below(target, &path)?),
+            Kind::Directory => files.extend(files_below(target, &path, links)?),
             Kind::File => files.push(path),
-            Kind::Link | Kind::Special => {},
+            Kind::Link => links.push(path),
+            Kind::Special => {},
         }
     }
     Ok(files)

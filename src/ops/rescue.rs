@@ -347,6 +347,7 @@ pub fn execute(
     let name = runs::free_run_name(target, inventory.at)?;
     let mut directories = preparation::directories(target, &plan)?;
     directories.extend(preparation::state_directory(target)?);
+    run_dir::refuse_large(run_dir::json(&directories).as_bytes())?;
     let dir = target.state.run_dir(&runs::run_path(target, &name), true)?;
     let begin = preparation::begin(target, &name, &plan, options, directories, inventory)?;
     let mut run = Run::begin(dir, plan, begin, options.watch)?;

@@ -1,7 +1,7 @@
 //! Makes and restores backups. A restore is a plan, so the journal records it and `rollback` undoes it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 
 use zeroize::Zeroizing;
 
@@ -23,7 +23,7 @@ use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::cert::Cert;
 use crate::pki::digest::Digest;
-use crate::pki::name::quoted;
+use crate::pki::name::{quoted, word};
 use crate::pki::utc::Utc;
 use crate::plan::step::{Commit, MetaPlan, Phase, Phases, Slot, Source};
 use crate::plan::{FORMAT, Plan, Purpose};
@@ -386,18 +386,20 @@ fn steps(
     // Earlier backups have the links of other accounts, whose targets can be any place by now.
     entries.retain(|_, version| version.link.is_none() || trusted.contains(&version.meta.uid));
     let entries = &entries;
-    // The operator can name a file by a link on its path.
-    let named = entries.keys().filter(|place| chosen.has(place));
-    let named: BTreeSet<Place> = named
-        .flat_map(|place| [Some(place.clone()), behind_link(place, entries)])
-        .flatten()
-        .collect();
+    // The operator can name a file by a link that the node has, but the links of the backup lead nowhere else.
+    let real = chosen
+        .only
+        .iter()
+        .map(|path| resolved(disk, Path::new(path), owner));
+    let real = real.collect::<Result<Vec<_>, _>>()?;
+    let is_named =
+        |place: &Place| chosen.has(place) || real.iter().any(|path| place.path().starts_with(path));
     let (mut steps, mut of_users, mut planned) = (Vec::new(), Vec::new(), BTreeMap::new());
     for (source, version) in entries {
         let Some(place) = &restored_at(source, entries) else {
             continue;
         };
-        if !named.contains(place) {
+        if !is_named(place) {
             continue;
         }
         let path = place.path();
@@ -415,14 +417,17 @@ fn steps(
             },
             seen => seen,
         };
-        if version
+        if let Some(to) = version
             .link
             .as_ref()
-            .is_some_and(|to| !chosen.contains_target(path, to))
+            .filter(|to| !chosen.contains_target(path, to))
         {
+            let to = word(&to.to_string_lossy());
             return Err(StoreError::Refused {
                 path: path.to_path_buf(),
-                why: "would become a link that leads out of the paths of --only-path".to_owned(),
+                why: format!(
+                    "would become a link to {to}, which has `..` or leads out of the paths of --only-path"
+                ),
             });
         }
         // Several paths can lead to one file.
@@ -441,6 +446,16 @@ fn steps(
         }
     }
     Ok((steps, of_users))
+}
+
+/// A path with the links of its existing part resolved.
+fn resolved(disk: &Disk, path: &Path, owner: u32) -> Result<PathBuf, StoreError> {
+    for part in path.ancestors() {
+        if let (Some(_), Ok(rest)) = (disk.real_path(part)?, path.strip_prefix(part)) {
+            return Ok(disk.real_path_within(part, owner)?.join(rest));
+        }
+    }
+    Ok(path.to_path_buf())
 }
 
 fn name(node: &Node) -> Option<&str> {
@@ -492,7 +507,7 @@ pub fn undone_rotation(
         let mut commits = run.plan.phases.commit.iter();
         let is_later = run.plan.at >= backup.manifest.at
             && commits.any(|commit| journal::is_placed(run.records(), commit.id));
-        rotated_by(&run.plan).filter(|_| is_later)
+        run.plan.rotated().filter(|_| is_later).map(str::to_owned)
     });
     Ok(former_key(inventory, backup)
         .or_else(|| other_signer(inventory, backup))
@@ -520,18 +535,6 @@ pub fn is_renamed(target: &Target, path: &Path, digest: Digest) -> Result<bool, 
     let time = |name: &str| name.strip_prefix("backup-").and_then(run_dir::begun);
     let times = time(&name).zip(time(&origin::recorded_name(target, digest)?));
     Ok(times.is_some_and(|(named, recorded)| named != recorded))
-}
-
-/// The id of what got a new key or other trusted keys by a plan. The node itself may have lost all files with that id.
-fn rotated_by(plan: &Plan) -> Option<String> {
-    let rotates =
-        |(_, source): &(Slot, Source)| matches!(source, Source::Carried(_) | Source::Text(_));
-    let step = plan
-        .phases
-        .commit
-        .iter()
-        .find(|step| step.parts.iter().any(rotates))?;
-    Some(step.credential.clone())
 }
 
 /// The id of a CA or key pair that has a key in the backup which the node does not trust, or lacks the one that signs.
@@ -613,7 +616,7 @@ pub fn refuse_outage(
     }
 }
 
-fn backups_dir(target: &Target) -> std::path::PathBuf {
+fn backups_dir(target: &Target) -> PathBuf {
     target.look.state_dir.join("backups")
 }
 

@@ -213,6 +213,18 @@ impl Plan {
         self.phases.commit.is_empty() && self.phases.converge.is_empty()
     }
 
+    /// The id of what gets a new key or other trusted keys. A saved plan lacks the rotation of its policy.
+    pub fn rotated(&self) -> Option<&str> {
+        let rotates =
+            |(_, source): &(_, Source)| matches!(source, Source::Carried(_) | Source::Text(_));
+        let mut steps = self.phases.commit.iter();
+        Some(
+            &steps
+                .find(|step| step.parts.iter().any(rotates))?
+                .credential,
+        )
+    }
+
     /// Describes a step: `replace /etc/kubernetes/pki/apiserver.crt`, `restart kube-apiserver`.
     pub fn describe(&self, id: StepId, way: Direction) -> Option<String> {
         if let Some(commit) = self.commit(id) {

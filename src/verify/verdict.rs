@@ -415,7 +415,10 @@ impl Judge<'_> {
     /// Whether the operator excluded this certificate, or asked for something else than its renewal, such as a rotation.
     fn is_for_later(&self, id: &str, plan: &Plan) -> bool {
         match self.inventory.credential(id) {
-            Some(credential) => !credential.external || !plan.policy.selects(id),
+            Some(credential) => {
+                let is_rotation = plan.policy.rotation.is_some() || plan.rotated().is_some();
+                !plan.policy.selects(id) || !credential.external && is_rotation
+            },
             None => self.inventory.authority(id).is_some_and(|ca| {
                 let is_excluded = |id: &str| !plan.policy.selects(id);
                 let mut leaves = self.inventory.credentials.iter();

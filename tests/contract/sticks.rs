@@ -626,6 +626,9 @@ os.setxattr(path, 'system.posix_acl_' + kind, struct.pack('<I', 2) + b''.join(st
 fn a_link_of_roots_in_the_directory_of_an_account_leads_only_to_its_files() {
     let script = r#"key=$pki/etcd/peer.key; mv "$key" root/etc/shadow; cp root/etc/shadow before; ln -s /etc/shadow "$key"
         chown 998 "$pki/etcd"; refused 'link of another user' run --all --yes --key new; cmp before root/etc/shadow
+        mkdir "$pki/etcd/old"; mv "$key" "$pki/etcd/old"
+        sed -i s,etcd/peer.key,etcd/old/peer.key, "$pki/../manifests/etcd.yaml"; refused 'link of another user' run --all --yes --key new
+        sed -i s,etcd/old/,etcd/, "$pki/../manifests/etcd.yaml"; mv "$pki/etcd/old/peer.key" "$key"
         # That account counts as root.
         chown -R 998 "$pki/.."; chown -h 0 "$key"; rk run --all --yes --key new; if cmp before root/etc/shadow; then exit 1; fi"#;
     with_stick("ext4", script);
@@ -709,6 +712,35 @@ fn a_run_whose_new_ca_is_exchanged_is_no_success() {
         openssl x509 -in "$pki/etcd/ca.crt" -key "$pki/etcd/ca.key" -preserve_dates -out limited -extfile extensions
         RESCUE_KIT_FAIL="outcome:c01:forward=move $PWD/limited $pki/etcd/ca.crt" rk ca renew etcd-ca --yes || status=$?
         [ ! -e limited ]; [ $status = 7 ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_run_that_leaves_a_selected_certificate_broken_is_no_success() {
+    let script = r#"echo x >"$pki/etcd/server.crt"; ln -sf server.crt "$pki/etcd/peer.crt"; status=0
+        rk run --yes || status=$?; [ $status != 0 ] || rk verify"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_link_that_an_account_left_in_a_directory_of_roots_prevents_no_restore() {
+    let script = r#"mkdir copies; ln -s /tmp/x "$pki/etcd/left"; chown -h 998 "$pki/etcd/left"; rk backup create --to copies
+        rm -r "$pki/apiserver.crt" root/var/lib/rescue-kit; rk backup restore copies/* --sha256 "$(cat copies/* | sha256sum | cut -c-64)" --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_rollback_over_sparse_files_fills_no_disk() {
+    let script = r"cp -a root stick; mkdir disk; mount --bind stick disk; export RESCUE_KIT_ROOT=$PWD/disk/root; rk run --all --yes
+        cd disk/root/etc/kubernetes/pki; truncate --size 15M apiserver*.* etcd/server.* etcd/peer.*; cd - >/dev/null
+        refused 'has no room' rollback --overwrite --yes; [ ! -e disk/root/var/lib/rescue-kit/runs/*/foreign ]";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_copy_of_etcds_files_does_not_lack_a_linked_directory() {
+    let script = r"mkdir -p root/var/lib/etcd/member/wal root/snap; touch root/var/lib/etcd/member/wal/0.wal root/snap/db
+        ln -s /snap root/var/lib/etcd/member/snap; refused 'would lack what is behind it' backup create --backup-etcd";
     with_stick("ext4", script);
 }
 

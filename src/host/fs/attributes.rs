@@ -89,7 +89,8 @@ fn all(file: BorrowedFd<'_>, prefix: &str) -> Result<(BTreeMap<String, String>, 
         match value(|buffer| rustix::fs::fgetxattr(file, name.as_str(), buffer)) {
             Ok(value) => {
                 room = room.checked_sub(value.len()).ok_or(Errno::TOOBIG)?;
-                size += OVERHEAD + name.len() + value.len();
+                // In the journal, control characters are escaped.
+                size += OVERHEAD + name.escape_default().count() + value.len();
                 found.insert(name, BASE64.encode(value));
             },
             // Removed since it was listed.

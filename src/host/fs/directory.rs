@@ -25,6 +25,18 @@ pub(super) fn with_full_mode<T>(make: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Free bytes for this process on the file system of a directory.
+pub(super) fn free_bytes(directory: &OwnedFd) -> Result<u64, Errno> {
+    let space = rustix::fs::fstatvfs(directory)?;
+    // Root may also use what is kept for it, so that users cannot stop its work by filling the disk.
+    let blocks = if geteuid().is_root() {
+        space.f_bfree
+    } else {
+        space.f_bavail
+    };
+    Ok(blocks.saturating_mul(space.f_frsize))
+}
+
 impl Disk {
     /// Expands a pattern in which `*` stands for one path component. A directory that cannot be listed matches nothing.
     pub fn expand(&self, pattern: &str) -> Result<Vec<PathBuf>, StoreError> {
@@ -169,17 +181,9 @@ impl Disk {
 
     /// Free bytes for this process on the file system of a directory, or of its nearest existing parent.
     pub fn free_bytes(&self, directory: &Path) -> Result<u64, StoreError> {
-        let space = self
-            .nearest(directory)
-            .and_then(|handle| rustix::fs::fstatvfs(&handle));
-        let space = space.map_err(failed!(Space, directory))?;
-        // Root may also use what is kept for it, so that users cannot stop its work by filling the disk.
-        let blocks = if geteuid().is_root() {
-            space.f_bfree
-        } else {
-            space.f_bavail
-        };
-        Ok(blocks.saturating_mul(space.f_frsize))
+        self.nearest(directory)
+            .and_then(|handle| free_bytes(&handle))
+            .map_err(failed!(Space, directory))
     }
 
     /// How many new files the file system of a directory has room for; `None` if it sets no limit.

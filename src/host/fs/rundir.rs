@@ -18,6 +18,7 @@ use zeroize::Zeroizing;
 use super::descriptor::{
     entries, file_type, open_noatime, open_regular, read_bounded, sync_directory, write_all,
 };
+use super::directory::free_bytes;
 use super::lock::{self, Lock};
 use super::{StoreError, failed, is_plain, retry};
 use crate::host::parallel;
@@ -66,6 +67,10 @@ impl RunDir {
     /// The medium of the open directory; `None` for a disk of this machine.
     pub fn medium(&self) -> Option<Medium> {
         Medium::of(self.0.directory.as_fd())
+    }
+
+    pub fn free_bytes(&self) -> Result<u64, StoreError> {
+        free_bytes(&self.0.directory).map_err(failed!(Space, self.0.path))
     }
 
     /// Writes a file atomically and syncs it.

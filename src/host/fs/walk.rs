@@ -4,7 +4,7 @@
 //! and more than 40 links are an error.
 //!
 //! A link of another user may lead only into directories of that user. Otherwise the account of etcd, which owns the directory with its
-//! certificates, could make root read and replace any file. A link of root's in such a directory counts as that user's, who can rename it.
+//! certificates, could make root read and replace any file. A link of root's below such a directory counts as that user's, who can rename what is there.
 
 use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
@@ -73,8 +73,8 @@ impl Resolver {
     }
 }
 
-/// Whoever owns this directory can exchange the manifests, and so counts as root. kubespray gives it to `kube`, with links of root's.
-const MANIFESTS: &str = "etc/kubernetes";
+/// Whoever owns one of these can exchange the manifests, and so counts as root. kubespray gives the second to `kube`, with links of root's.
+const OF_MANIFESTS: [&str; 2] = ["etc", "etc/kubernetes"];
 
 /// A link that another user than root and that of this thread controls.
 pub(super) struct Foreign {
@@ -91,12 +91,17 @@ impl Foreign {
     ) -> Result<Option<Self>, Errno> {
         let is_other = |uid: &u32| ![0, geteuid().as_raw()].contains(uid);
         let is_like_root = |uid: u32| {
-            statat(root, MANIFESTS, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|stat| stat.st_uid == uid)
+            let is_his = |path| {
+                statat(root, path, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|stat| stat.st_uid == uid)
+            };
+            OF_MANIFESTS.into_iter().any(is_his)
         };
-        let above = fstat(directory).map_err(|_| Errno::ACCESS)?.st_uid;
+        let top = fstat(root)?;
+        let inside = upwards(directory).take_while(|one| !is_same(one, &top));
+        let mut above = inside.map(|one| one.st_uid);
         let uid = Some(link.st_uid)
             .filter(is_other)
-            .or_else(|| Some(above).filter(|uid| is_other(uid) && !is_like_root(*uid)));
+            .or_else(|| above.find(|uid| is_other(uid) && !is_like_root(*uid)));
         let foreign = |uid| {
             Ok(Self {
                 uid,
@@ -117,16 +122,20 @@ impl Foreign {
             let search = if stat.st_gid == 0 { 0o001 } else { 0o011 };
             stat.st_uid == self.uid
                 || stat.st_mode & search == search && !attributes::has_acl(directory)
-                || self.is_below(&stat)
+                || upwards(self.directory.as_fd()).any(|above| is_same(&above, &stat))
         })
     }
+}
 
-    fn is_below(&self, directory: &Stat) -> bool {
-        let up = |below: &OwnedFd| reopen(below.as_fd(), "..").ok();
-        let above = std::iter::successors(reopen(self.directory.as_fd(), ".").ok(), up);
-        let mut above = above.take(MOST_STEPS).filter_map(|one| fstat(one).ok());
-        above.any(|one| (one.st_dev, one.st_ino) == (directory.st_dev, directory.st_ino))
-    }
+/// A directory and those above it.
+fn upwards(directory: BorrowedFd<'_>) -> impl Iterator<Item = Stat> {
+    let up = |below: &OwnedFd| reopen(below.as_fd(), "..").ok();
+    let all = std::iter::successors(reopen(directory, ".").ok(), up);
+    all.take(MOST_STEPS).filter_map(|one| fstat(one).ok())
+}
+
+fn is_same(one: &Stat, other: &Stat) -> bool {
+    (one.st_dev, one.st_ino) == (other.st_dev, other.st_ino)
 }
 
 fn reopen(directory: BorrowedFd<'_>, name: &str) -> Result<OwnedFd, Errno> {
