@@ -710,7 +710,7 @@ fn an_account_does_not_choose_the_keys_of_root_that_a_plain_copy_leaves_out() {
 fn a_run_whose_new_ca_is_exchanged_is_no_success() {
     let script = r#"echo 'nameConstraints=critical,permitted;DNS:other.test' >extensions; status=0
         openssl x509 -in "$pki/etcd/ca.crt" -key "$pki/etcd/ca.key" -preserve_dates -out limited -extfile extensions
-        RESCUE_KIT_FAIL="outcome:c01:forward=move $PWD/limited $pki/etcd/ca.crt" rk ca renew etcd-ca --yes || status=$?
+        RESCUE_KIT_FAIL="outcome:c01:forward=move $PWD/limited $pki/etcd/ca.crt" rk ca renew etcd-ca --only etcd-ca --yes || status=$?
         [ ! -e limited ]; [ $status = 7 ]"#;
     with_stick("ext4", script);
 }
