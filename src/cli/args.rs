@@ -34,7 +34,7 @@ pub struct Arguments {
 )]
 #[derive(Args, Clone, Debug)]
 pub struct Global {
-    /// Root directory of the node's files, such as a mounted disk or a copy
+    /// Root directory of the node's files, such as a mounted disk or a copy; not a link
     #[arg(
         long,
         global = true,
@@ -433,7 +433,7 @@ pub struct Keeping {
     pub backup_to: Option<PathBuf>,
     #[command(flatten)]
     pub copies: CopyArgs,
-    /// Ed25519 key that signs the audit, in OpenSSH or PKCS#8 format; signs no earlier run that is kept below --root, and no run on a removable disk [default: a new key, which is not stored]
+    /// Ed25519 key that signs the audit, in OpenSSH or PKCS#8 format; signs no earlier run that is kept below --root, and no run that is kept on a removable disk [default: a new key, which is not stored]
     #[arg(long, value_name = "FILE", env = "RESCUE_KIT_SIGN_KEY")]
     pub sign_key: Option<PathBuf>,
 }
@@ -943,7 +943,7 @@ pub struct BreakGlassArgs {
     pub revoke: Option<String>,
     #[command(flatten)]
     pub calendar: Calendar,
-    /// Ed25519 key that signs the audit, in OpenSSH or PKCS#8 format; signs no earlier run that is kept below --root, and no run on a removable disk [default: a new key, which is not stored]
+    /// Ed25519 key that signs the audit, in OpenSSH or PKCS#8 format; signs no earlier run that is kept below --root, and no run that is kept on a removable disk [default: a new key, which is not stored]
     #[arg(long, value_name = "FILE", env = "RESCUE_KIT_SIGN_KEY")]
     pub sign_key: Option<PathBuf>,
 }

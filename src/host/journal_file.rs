@@ -16,7 +16,7 @@ use crate::host::fs::{RunDir, StoreError};
 pub const NAME: &str = "journal.jsonl";
 
 /// The largest journal that is read. It repeats the attributes of each file several times, and another account can enlarge them during a run.
-pub const LIMIT: u64 = 256 << 20;
+const LIMIT: u64 = 256 << 20;
 
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

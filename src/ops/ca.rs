@@ -11,7 +11,6 @@ use crate::diagnose::defect::RenewBefore;
 use crate::host::fs::{Disk, Readers, StoreError, absolute, write_together};
 use crate::node::inventory::AuthorityState;
 use crate::observe::Depth;
-use crate::ops::origin;
 use crate::ops::target::Target;
 use crate::pki::cert::{Cert, CertError};
 use crate::pki::cert_template::Template;
@@ -89,7 +88,8 @@ pub enum CaError {
     Store(#[from] StoreError),
 }
 
-/// Refuses a certificate whose subject and extensions a new root must not repeat.
+/// Refuses a certificate whose subject and extensions a new root must not repeat. Whoever had the copied files can have put the
+/// CA's public key into a certificate of his own.
 pub(super) fn require_root(
     target: &Target,
     authority: &AuthorityState,
@@ -98,10 +98,10 @@ pub(super) fn require_root(
     let path = authority.cert_path.clone();
     if !cert.self_issued() {
         Err(CaError::NoRoot(path))
-    } else if !target.disk.is_live() && origin::is_forged_root(target, authority) {
-        Err(CaError::Changed(path))
-    } else {
+    } else if target.disk.is_live() || crypto::has_signed_ca(cert, cert) {
         Ok(())
+    } else {
+        Err(CaError::Changed(path))
     }
 }
 

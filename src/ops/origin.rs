@@ -267,7 +267,7 @@ pub fn refuse_changed_authorities(
 }
 
 /// Whether somebody may have put the public key of a root into a certificate of his own, in copied files or in those of his account.
-pub fn is_forged_root(target: &Target, authority: &AuthorityState) -> bool {
+fn is_forged_root(target: &Target, authority: &AuthorityState) -> bool {
     let is_forged = |cert: &Cert| cert.self_issued() && !crypto::has_signed_ca(cert, cert);
     (!target.disk.is_live() || authority.may_be_planted) && authority.cert().is_some_and(is_forged)
 }

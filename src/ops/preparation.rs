@@ -123,11 +123,11 @@ pub(super) fn preflight(
     let mut parents: Vec<&Path> = parents.collect();
     parents.sort_unstable();
     parents.dedup();
-    let state = (&target.state, target.look.state_dir.as_path());
+    let state_dir = target.look.state_dir.as_path();
     for (disk, parent) in parents
         .iter()
         .map(|parent| (&target.disk, *parent))
-        .chain([state])
+        .chain([(&target.state, state_dir)])
     {
         if let Err(error) = disk.writable(parent) {
             let why = std::error::Error::source(&error)
@@ -166,9 +166,9 @@ pub(super) fn preflight(
     let former: u64 = former.map(|version| version.size).sum();
     // Restored files are staged first, perhaps on the same disk.
     let needed = 2 * (backup + restored) + former + HEADROOM;
-    if let Some(text) = lacks_room(state.0, state.1, needed)? {
+    if let Some(text) = lacks_room(&target.state, state_dir, needed)? {
         refusals.push(refuse(
-            state.1,
+            state_dir,
             text,
             "free some space, or name another place: --state-dir DIR",
         ));

@@ -942,7 +942,7 @@ pub fn recorded_layout(target: &Target, run: &Run) -> Result<Option<Profile>, Au
     audit::layout(run)
 }
 
-/// Judges copied files by the profile of the run that is finished or undone: by now they could seem to have another, or fewer components.
+/// Judges copied files by the profile of the run that is finished or undone: by now they could seem to have another.
 pub fn take_layout_of_run(target: &mut Target, name: &str) -> Result<(), RescueError> {
     if target.disk.is_live() || target.disk.has_secrets() {
         return Ok(());

@@ -623,14 +623,6 @@ fn backups_dir(target: &Target) -> PathBuf {
 /// The path that gets the content of an entry. If the path leads through a link that is restored too, the content goes to the link's
 /// target, unless the target has an entry of its own. So each file is replaced once, and not through a link that changes.
 fn restored_at(place: &Place, entries: &BTreeMap<Place, Version>) -> Option<Place> {
-    match behind_link(place, entries) {
-        None => Some(place.clone()),
-        Some(target) => (!entries.contains_key(&target)).then_some(target),
-    }
-}
-
-/// The same place behind the first link of the backup on its path.
-fn behind_link(place: &Place, entries: &BTreeMap<Place, Version>) -> Option<Place> {
     let (path, is_entry) = (place.path(), matches!(place, Place::Entry(_)));
     let behind = path.ancestors().skip(is_entry.into()).find_map(|link| {
         let target = entries
@@ -640,12 +632,13 @@ fn behind_link(place: &Place, entries: &BTreeMap<Place, Version>) -> Option<Plac
         let mut behind = link.parent()?.join(target);
         behind.extend(path.strip_prefix(link).ok()?);
         Some(behind)
-    })?;
-    Some(if is_entry {
-        Place::Entry(behind)
-    } else {
-        Place::File(behind)
-    })
+    });
+    let target = match behind {
+        None => return Some(place.clone()),
+        Some(behind) if is_entry => Place::Entry(behind),
+        Some(behind) => Place::File(behind),
+    };
+    (!entries.contains_key(&target)).then_some(target)
 }
 
 fn step(

@@ -77,13 +77,13 @@ impl Resolver {
 const OF_MANIFESTS: [&str; 2] = ["etc", "etc/kubernetes"];
 
 /// A link that another user than root and that of this thread controls.
-pub(super) struct Foreign {
+pub(super) struct ForeignLink {
     uid: u32,
     /// The directory of the link.
     directory: OwnedFd,
 }
 
-impl Foreign {
+impl ForeignLink {
     fn of(
         root: BorrowedFd<'_>,
         directory: BorrowedFd<'_>,
@@ -146,7 +146,7 @@ fn reopen(directory: BorrowedFd<'_>, name: &str) -> Result<OwnedFd, Errno> {
 pub(super) fn confined(
     root: BorrowedFd<'_>,
     path: &Path,
-    earlier: &[Foreign],
+    earlier: &[ForeignLink],
 ) -> Result<OwnedFd, Errno> {
     let parents = descend(root, path, !earlier.is_empty(), |_, _| ())?;
     let inside = || {
@@ -155,7 +155,7 @@ pub(super) fn confined(
             .iter()
             .map(|(_, directory)| directory.as_fd())
     };
-    let stays = |link: &Foreign| {
+    let stays = |link: &ForeignLink| {
         !parents.is_by_process
             && inside().all(|directory| link.can_enter(directory))
             && inside().chain([root]).any(|directory| link.owns(directory))
@@ -259,10 +259,10 @@ pub(super) fn link_with_owner(
     root: BorrowedFd<'_>,
     directory: BorrowedFd<'_>,
     name: &OsStr,
-) -> Result<(PathBuf, Option<Foreign>), Errno> {
+) -> Result<(PathBuf, Option<ForeignLink>), Errno> {
     let (link, stat) = entry(directory, name)?;
     let target = read_link(link.as_fd(), OsStr::new(""))?;
-    Ok((target, Foreign::of(root, directory, &stat)?))
+    Ok((target, ForeignLink::of(root, directory, &stat)?))
 }
 
 pub(super) fn read_link(directory: BorrowedFd<'_>, name: &OsStr) -> Result<PathBuf, Errno> {
@@ -275,7 +275,7 @@ struct Parents<'a> {
     root: BorrowedFd<'a>,
     inside: Vec<(OsString, OwnedFd)>,
     /// The links of other users that were passed.
-    links: Vec<Foreign>,
+    links: Vec<ForeignLink>,
     /// Whether one led into `/proc`. A user owns the directories of his processes, and can make their files and links seem to be root's.
     is_by_process: bool,
 }
@@ -307,7 +307,7 @@ impl Parents<'_> {
                 Ok(None)
             },
             FileType::Symlink => {
-                let foreign = Foreign::of(self.root, self.here(), &stat)?;
+                let foreign = ForeignLink::of(self.root, self.here(), &stat)?;
                 self.links.extend(foreign);
                 // An empty name reads the link behind the handle itself, so that no other process can replace it in between.
                 read_link(next.as_fd(), OsStr::new("")).map(Some)

@@ -106,7 +106,7 @@ impl Disk {
     fn entry_by(
         &self,
         at: &Place,
-        open: impl Fn(&Path, &[walk::Foreign]) -> Result<OwnedFd, Errno>,
+        open: impl Fn(&Path, &[walk::ForeignLink]) -> Result<OwnedFd, Errno>,
     ) -> Result<Observed<DirEntry>, StoreError> {
         let mut owners = Vec::new();
         let mut path = at.path().to_path_buf();
@@ -291,7 +291,7 @@ impl Disk {
             Err(Errno::NOTDIR) => {},
             Err(error) => return Err(failed!(Read, path)(error)),
         }
-        let open = |parent: &Path, _: &[walk::Foreign]| Ok(directory(parent)?.0);
+        let open = |parent: &Path, _: &[walk::ForeignLink]| Ok(directory(parent)?.0);
         match self.entry_by(&Place::File(path.to_path_buf()), open)? {
             Observed::Present(DirEntry {
                 path: found,
