@@ -778,6 +778,7 @@ fn a_copied_tree_does_not_change_the_audit_of_a_run_that_is_kept_outside_of_it()
 fn a_node_that_is_named_like_the_manifest_keeps_no_other_from_its_certificate() {
     let script = r#"mkdir -p all/manifest.json; rk csr generate --all --only apiserver --out all/cp1
         rk csr sign all --many --partial --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" || true; [ -s all/cp1/apiserver.crt ]
+        refused 'has not the name of a given node' csr sign all/cp1 --node cp1,cp2 --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
         rm -r all/manifest.json all/cp1/apiserver.crt; touch all/manifest.json
         rk csr sign all --node cp1,manifest.json --partial --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" || true; [ -s all/cp1/apiserver.crt ]"#;
     with_stick("ext4", script);

@@ -105,10 +105,7 @@ impl Signing<'_> {
         let watch = Stopwatch::start();
         let root = RunDir::on_host(folder)?;
         let rights = Disk::open(Path::new("/"))?.rights_in(&root.path())?;
-        let (names, is_shared) = (
-            folders(&root, rights, self.nodes.len())?,
-            rights != Rights::Own,
-        );
+        let (names, is_shared) = (folders(&root, rights, self.nodes)?, rights != Rights::Own);
         // Two workers a core: one signs while the other waits for the file system. The error of one folder stops no other.
         let Ok(outcomes) = parallel::each(&names, 2, |name| {
             Ok::<_, Infallible>(self.sign_inside(&root, name, is_shared))
@@ -540,9 +537,16 @@ fn inside(root: &RunDir, name: &str, is_shared: bool) -> Result<Option<RunDir>, 
 }
 
 /// Returns the empty name for the folder itself if it has a manifest, else the names of everything in it.
-fn folders(root: &RunDir, rights: Rights, nodes: usize) -> Result<Vec<String>, StoreError> {
-    // A node can have that name, too.
-    let is_one = nodes < 2 && root.exists(MANIFEST)? && matches!(root.inside(MANIFEST), Ok(None));
+fn folders(
+    root: &RunDir,
+    rights: Rights,
+    nodes: &BTreeSet<String>,
+) -> Result<Vec<String>, StoreError> {
+    // A node can be named like the manifest, and so add a folder or a file with that name beside the folders of the others.
+    let has_folder = |node: &String| matches!(root.inside(node), Ok(Some(_)));
+    let is_of_several = nodes.len() > 1 && nodes.iter().any(has_folder);
+    let is_one =
+        !is_of_several && root.exists(MANIFEST)? && matches!(root.inside(MANIFEST), Ok(None));
     let names = if is_one {
         vec![MANIFEST.to_owned()]
     } else {
