@@ -13,10 +13,10 @@ use crate::cli::error::Failure;
 use crate::cli::execution;
 use crate::cli::exit::Exit;
 use crate::cli::preview;
-use crate::cli::terminal::{document, stdout};
+use crate::cli::terminal::{document, stderr, stdout};
 use crate::node::profile::{Profile, builtin};
 use crate::ops::failure::RescueError;
-use crate::ops::ledger::read as read_ledger;
+use crate::ops::ledger::{Ledger, read as read_ledger};
 use crate::ops::rescue;
 use crate::ops::runs;
 use crate::ops::target::Target;
@@ -265,7 +265,7 @@ fn pack(context: &Context, name: Option<&str>, sign_key: Option<&Path>) -> Resul
 
 /// The profile that judges a run.
 fn layout(target: &Target, run: &Run) -> Result<Profile, Failure> {
-    if let Some(profile) = rescue::recorded_layout(target, run)? {
+    if let Some(profile) = rescue::recorded_layout(target, run) {
         return Ok(profile);
     }
     if run.plan.profile != target.profile.name {
@@ -280,12 +280,22 @@ fn layout(target: &Target, run: &Run) -> Result<Profile, Failure> {
 }
 
 fn export(context: &Context, format: LedgerFormat) -> Result<Exit, Failure> {
-    let (entries, unread) = read_ledger(&context.target_for_runs()?)?;
+    let Ledger {
+        entries,
+        unread,
+        of_others,
+    } = read_ledger(&context.target_for_runs()?)?;
     document(&match format {
         LedgerFormat::Csv => ledger::csv(&entries),
         LedgerFormat::Json => format!("{}\n", to_json(&entries)),
         LedgerFormat::Sql => ledger::sql(&entries),
     });
+    if of_others > 0 {
+        let text = format!(
+            "the ledger lacks {of_others} run(s) with another machine-id than this node has now"
+        );
+        stderr(&text::labelled("warning:", "warning:", &text));
+    }
     if unread.is_empty() {
         return Ok(Exit::Done);
     }

@@ -255,8 +255,10 @@ fn accepted(
     let approval = config::approval(approval, archive)?;
     let is_own = |digest| restore::is_own(target, digest);
     let origin = match origin::accept((Kind::Backup, Path::new(path)), &bytes, &approval, is_own) {
-        // The usual hint is a whole command, which would restore everything.
-        Err(RescueError::Unknown { .. }) if !only.is_empty() => {
+        // The usual hint is a whole command, which would lack these flags.
+        Err(RescueError::Unknown { .. })
+            if !only.is_empty() || identity.or(passphrase_file).is_some() =>
+        {
             return Err(needs_digest(
                 archive,
                 "is no backup that this node recorded",

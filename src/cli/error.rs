@@ -214,7 +214,7 @@ impl EndsProgram for CaError {
             Self::NoRoot(_) => {
                 "issue it there, then on every node: rescue-kit ca rotate trust --from DIR"
             },
-            Self::NoKey(_) => "run it on a server",
+            Self::NoCa(_) | Self::NoKey(_) => "run it on a server",
             Self::NoSoftware(_) => "rescue-kit ca renew, or with other keys: rescue-kit ca rotate",
             Self::Store(error) => return error.ending(),
             Self::Cert { source, .. } if let Some(hint) = source.hint() => hint,
@@ -256,7 +256,7 @@ impl EndsProgram for RunError {
         match self {
             Self::Store(error) => error.ending(),
             Self::TooLarge => Ending::refused(
-                "restore a part at a time (--only-path); or move away the certificates that have countless names, and `run` makes new ones. Their files have more than 200 KB",
+                "restore a part at a time (--only-path); or move away the certificates that have countless names, and `run` makes new ones. To find them: find /etc/kubernetes /etc/ssl -type f -size +200k",
             ),
             Self::Damaged { run, .. } | Self::Plan { run, .. } => Ending::refused(format!(
                 "if it blocks another run: rescue-kit runs abandon {run}"

@@ -229,6 +229,9 @@ pub struct CredentialState {
     /// The first credential in the profile whose certificate is in the same file; `None` if this is the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shares: Option<String>,
+    /// Its key is in another file than the key of that credential.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_other_key: bool,
     /// Why Kubernetes refuses the certificate although its names, dates and signature are right, as a predicate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flaw: Option<String>,

@@ -572,6 +572,8 @@ fn share_names(
         let (known, rest) = credentials.split_at_mut(index);
         let (known, own) = (&mut known[before], &mut rest[0]);
         own.shares = Some(known.id.clone());
+        let key_file = |one: &CredentialState| reader.real(one.placement.key_path(), owner);
+        own.has_other_key = key_file(own)? != key_file(known)?;
         own.signer.clone_from(&known.signer);
         union(&mut known.wanted, &own.wanted);
         union(&mut known.advised, &own.advised);
@@ -683,6 +685,7 @@ fn blank(id: &str, rule: &Credential) -> CredentialState {
         advised: Vec::new(),
         kubeconfig: None,
         shares: None,
+        has_other_key: false,
         flaw: None,
         is_key_odd: false,
         may_be_planted: false,

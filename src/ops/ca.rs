@@ -65,6 +65,8 @@ pub enum CaError {
     /// The CA's key is on other nodes.
     #[error("{} is a copy; its key is on the servers of the cluster", .0.display())]
     NoKey(PathBuf),
+    #[error("this node has no CA of the layout `{0}`")]
+    NoCa(String),
     /// The layout's software takes no CAs from a directory.
     #[error("in the layout `{0}`, CAs are replaced where they are")]
     NoSoftware(String),

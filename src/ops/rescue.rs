@@ -34,7 +34,7 @@ use crate::plan::diff::{self, Diff};
 use crate::plan::rotation::{Phase, Rotation};
 use crate::plan::step::{Recipe, Remaining, Stage, StepId};
 use crate::plan::{self, Plan, Policy};
-use crate::report::audit::{self, AuditError, Written};
+use crate::report::audit::{self, Written};
 use crate::verify::downtime;
 use crate::verify::verdict::{Concern, Verdict, judge_run};
 use crate::verify::{self, Verification};
@@ -935,11 +935,12 @@ fn verify_node(
 }
 
 /// The profile with which a run began, unless a copied tree could have written it. The node's files add to a profile, and may have changed.
-pub fn recorded_layout(target: &Target, run: &Run) -> Result<Option<Profile>, AuditError> {
+pub fn recorded_layout(target: &Target, run: &Run) -> Option<Profile> {
     if target.has_copied_state() {
-        return Ok(None);
+        return None;
     }
-    audit::layout(run)
+    // A damaged record must prevent neither a rollback nor an audit.
+    audit::layout(run).ok().flatten()
 }
 
 /// Judges copied files by the profile of the run that is finished or undone: by now they could seem to have another.
@@ -947,8 +948,7 @@ pub fn take_layout_of_run(target: &mut Target, name: &str) -> Result<(), RescueE
     if target.disk.is_live() || target.disk.has_secrets() {
         return Ok(());
     }
-    // A damaged record must not prevent a rollback.
-    if let Ok(Some(profile)) = recorded_layout(target, &runs::open_run(target, name)?) {
+    if let Some(profile) = recorded_layout(target, &runs::open_run(target, name)?) {
         target.profile = profile;
     }
     Ok(())
@@ -960,15 +960,9 @@ pub(super) fn write_audit(
     name: &str,
     options: &RunOptions,
 ) -> Result<Written, RescueError> {
-    let write = || {
-        let recorded = recorded_layout(target, run)?;
-        audit::write(
-            run,
-            recorded.as_ref().unwrap_or(&target.profile),
-            options.sign_key,
-        )
-    };
-    write().map_err(|source| RescueError::Audit {
+    let recorded = recorded_layout(target, run);
+    let profile = recorded.as_ref().unwrap_or(&target.profile);
+    audit::write(run, profile, options.sign_key).map_err(|source| RescueError::Audit {
         run: name.to_owned(),
         source,
     })

@@ -48,6 +48,9 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
     let inventory = target.observe(false, Depth::Files)?;
     let own = source::first(&software.directory, profile, &inventory.facts);
     let own = own.map_or_else(PathBuf::new, |fact| fact.value.into());
+    if inventory.authorities.is_empty() {
+        return Err(CaError::NoCa(profile.name.clone()));
+    }
     let host = Disk::open(Path::new("/"))?;
     if out.is_dir() {
         refuse_files_of_others(&host, &absolute(out))?;

@@ -41,7 +41,7 @@ use crate::pki::utc::Utc;
 use crate::plan::step::{Phase, StepId};
 
 pub use refusal::unusable_place;
-use refusal::{taken_file, why_unable_to_sign};
+use refusal::{other_key, taken_file, why_unable_to_sign};
 use replacement::{Issued, Replacement};
 use restarts::Restarts;
 use rotation::Rotation;
@@ -739,7 +739,9 @@ impl Draft {
                     mistrusts,
                 };
                 let replacements = issued.replacements();
-                if let Some(refusal) = taken_file(&issued, &replacements) {
+                if let Some(refusal) =
+                    taken_file(&issued, &replacements).or_else(|| other_key(&issued))
+                {
                     self.refusals.push(refusal);
                     return;
                 }

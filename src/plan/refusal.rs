@@ -157,6 +157,31 @@ pub(super) fn taken_file(issued: &Issued, new: &[Replacement]) -> Option<Finding
     })
 }
 
+/// Refuses a certificate that would not fit the key of another credential in the same file.
+pub(super) fn other_key(issued: &Issued) -> Option<Finding> {
+    let own = issued.credential;
+    let public = |one: &CredentialState| one.key.present().map(|key| key.public);
+    let is_left_behind = |other: &&CredentialState| {
+        other.id != own.id
+            && (other.has_other_key || own.has_other_key)
+            && (issued.writes_key() || public(other) != public(own))
+    };
+    let other = issued.inventory.sharing(own).find(is_left_behind)?;
+    Some(Finding {
+        code: Code::Mismatch,
+        severity: Severity::Critical,
+        subject: own.id.clone(),
+        text: format!(
+            "{} ({}) shares its certificate with {}, but not the file of its key",
+            own.id,
+            own.path().display(),
+            other.id
+        ),
+        remedy: Remedy::from("give each certificate a file of its own, or both the same key file")
+            .or(Remedy::Skip(own.id.clone())),
+    })
+}
+
 /// Refuses to replace a path that is not a regular file, and a kubeconfig that cannot be parsed.
 pub fn unusable_place(credential: &CredentialState, inventory: &Inventory) -> Option<Finding> {
     let kubeconfig = matches!(credential.placement, Placement::Embedded { .. });

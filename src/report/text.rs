@@ -190,8 +190,20 @@ fn switches(policy: &Policy) -> String {
     let given = given.iter().filter(|(is_given, _)| *is_given);
     let mut given: String = given.map(|(_, flag)| *flag).collect();
     let requests = policy.approve_requests.iter();
-    // Name by name, so that none is cut off.
-    let names = |request: &String| request.split(',').map(word).collect::<Vec<_>>().join(",");
+    // Name by name, and without the blanks that their parser skips, so that none is cut off.
+    let names = |request: &String| {
+        let names = |list: &str| {
+            list.split(',')
+                .map(|name| word(name.trim()))
+                .collect::<Vec<_>>()
+                .join(",")
+        };
+        request
+            .splitn(2, '=')
+            .map(names)
+            .collect::<Vec<_>>()
+            .join("=")
+    };
     given.extend(requests.map(|request| format!(" --approve-request {}", names(request))));
     if given.is_empty() {
         return given;

@@ -97,9 +97,9 @@ fn a_forged_plan_is_shown_with_its_requests_and_without_a_crash() {
     let (_node, plan) = planned();
     let mut forged: serde_json::Value = serde_json::from_slice(&fs::read(&plan).unwrap()).unwrap();
     forged["phases"]["stage"][0]["credential"] = "a".repeat(70_000).into();
-    forged["policy"]["approve_requests"] = ["chosen"].into();
+    forged["policy"]["approve_requests"] = [format!("uid={0}w1,{0}chosen", " ".repeat(100))].into();
     fs::write(&plan, forged.to_string()).unwrap();
-    run(&["plan", "--from", plan.to_str().unwrap()], &[]).prints("--approve-request chosen");
+    run(&["plan", "--from", plan.to_str().unwrap()], &[]).prints("--approve-request uid=w1,chosen");
 }
 
 #[test]

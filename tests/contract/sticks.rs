@@ -509,6 +509,7 @@ fn a_directory_that_is_too_deep_for_realpath_hides_no_link() {
 fn an_audit_is_not_packed_again_for_another_layout() {
     let script = r"export RESCUE_KIT_STATE_DIR=$PWD/state; rk run --all --yes; cp state/roots/*/runs/*/audit.tar.gz before
         mkdir -p root/var/lib/rancher/k3s/server/tls; rk audit pack; cmp before state/roots/*/runs/*/audit.tar.gz
+        echo damaged | tee state/roots/*/runs/*/layout.json; rk audit pack --profile kubeadm; cmp before state/roots/*/runs/*/audit.tar.gz
         # Earlier versions did not record the layout.
         rm state/roots/*/runs/*/layout.json; refused 'the run had the layout kubeadm.* --profile kubeadm' audit pack
         rk audit pack --profile kubeadm; cmp before state/roots/*/runs/*/audit.tar.gz";
@@ -716,9 +717,32 @@ fn a_run_whose_new_ca_is_exchanged_is_no_success() {
 }
 
 #[test]
-fn a_run_that_leaves_a_selected_certificate_broken_is_no_success() {
-    let script = r#"echo x >"$pki/etcd/server.crt"; ln -sf server.crt "$pki/etcd/peer.crt"; status=0
-        rk run --yes || status=$?; [ $status != 0 ] || rk verify"#;
+fn a_certificate_that_two_keys_share_is_refused_before_the_run() {
+    let script = r#"cd "$pki/etcd"; echo x >server.crt; ln -sf server.crt peer.crt; why='shares its certificate with etcd-[a-z]*, but not the file of its key'
+        refused "$why" run --yes; cp server.key peer.key; refused "$why" run --yes; [ "$(cat server.crt)" = x ]
+        ln -sf server.key peer.key; rk run --yes; rk verify"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_ledger_says_that_it_lacks_the_runs_of_another_machine_id() {
+    let script = r"export RESCUE_KIT_STATE_DIR=$PWD/state; printf '%032d\n' 1 >root/etc/machine-id; rk run --all --yes
+        rk audit export 2>said | grep -q apiserver; [ ! -s said ]
+        printf '%032d\n' 2 >root/etc/machine-id; rk audit export 2>&1 | grep 'the ledger lacks 1 run'";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_cas_are_staged_for_a_node_without_any() {
+    let script = "refused 'has no CA of the layout `k3s`' --profile k3s ca stage --out new";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_large_journal_is_read_and_a_run_with_an_unreadable_one_is_pruned() {
+    let script = r#"rk run --all --yes; run=$(echo root/var/lib/rescue-kit/runs/*); truncate --size 100M "$run/journal.jsonl"
+        rk rollback --check; truncate --size 300M "$run/journal.jsonl"; rk runs prune --keep 0 || true; [ -d "$run/undo" ]
+        rk runs abandon "${run##*/}" --yes; rk runs prune --keep 0 --yes; [ ! -e "$run/undo" ]"#;
     with_stick("ext4", script);
 }
 

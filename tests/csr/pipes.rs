@@ -45,6 +45,24 @@ fn one_pipe_rescues_a_worker() {
 }
 
 #[test]
+fn a_worker_that_also_runs_etcd_is_rescued_like_other_workers() {
+    let node = worker("p256", "expired");
+    let unit = node.root.join("etc/systemd/system");
+    std::fs::create_dir_all(&unit).unwrap();
+    std::fs::write(
+        unit.join("etcd.service"),
+        "[Service]\nExecStart=/usr/bin/etcd\n",
+    )
+    .unwrap();
+    let text = requests(&node, &[]);
+    assert!(text.contains("kubeadm-worker-etcd"));
+    let signed = sign(&text, &[&WORKER[..], &["--node", "cp1"]].concat()).exits(0);
+    install(&node, &signed.stdout, &[])
+        .exits(0)
+        .prints("kubelet-client");
+}
+
+#[test]
 fn a_control_plane_asks_three_cas_one_after_the_other() {
     let node = Node::real("p256", "expired");
     let mut text = requests(&node, &[]);

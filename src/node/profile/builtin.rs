@@ -69,6 +69,13 @@ pub fn load(text: &str) -> Result<Profile, ProfileError> {
     })
 }
 
+/// Whether a built-in profile adds to another one.
+pub fn extends(name: &str, base: &str) -> bool {
+    let profile = text(name).and_then(|text| Profile::parse(text).ok());
+    let bases = profile.and_then(|profile| profile.extends);
+    bases.is_some_and(|bases| bases.sources().iter().any(|one| one == base))
+}
+
 /// The part of a profile by which a node's layout is detected. Every command reads it of most profiles, so it does not read the rest.
 pub struct Recognition {
     /// Not inherited.

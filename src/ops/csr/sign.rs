@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::host::clock::Stopwatch;
 use crate::host::fs::{Disk, Rights, RunDir, StoreError};
 use crate::host::parallel;
-use crate::node::profile::{ETCD_CAS, Profile};
+use crate::node::profile::{ETCD_CAS, Profile, builtin};
 use crate::ops::csr::files::{Files, Text};
 use crate::ops::csr::signed::{Cap, Row, Shown, Signed, State, Times};
 use crate::ops::csr::{CsrError, PEM_LIMIT};
@@ -313,8 +313,10 @@ impl Signing<'_> {
             return Err(refuse(why, ASK_AGAIN));
         }
         // Before the request is read: a manifest can name thousands.
-        if folder.manifest.profile != self.profile.name {
-            let name = word(&folder.manifest.profile);
+        let (claimed, named) = (&folder.manifest.profile, &self.profile.name);
+        // A worker that also runs etcd gets what other workers get.
+        if claimed != named && !(is_limited(self.profile) && builtin::extends(claimed, named)) {
+            let name = word(claimed);
             let why = format!("has the profile `{name}`, which is not known or not allowed here");
             return Err(refuse(
                 &why,

@@ -147,6 +147,7 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
     let pki = |file: &str| format!("/etc/kubernetes/pki/{file}").into();
     let credential = CredentialState {
         shares: None,
+        has_other_key: false,
         id: "apiserver".to_owned(),
         signer: "ca".to_owned(),
         placement: Placement::Pair {
