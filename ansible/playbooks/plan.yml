@@ -38,5 +38,7 @@
         content: "{{ rescue_kit_planned.files['plan.json'] }}"
         dest: "{{ rescue_kit_plan }}"
         mode: "0600"
+      # It would print the escape sequences of a node.
+      diff: false
       delegate_to: localhost
       become: false

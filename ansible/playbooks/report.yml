@@ -34,6 +34,7 @@
         content: did not answer
         dest: "{{ rescue_kit_results }}/{{ inventory_hostname }}.json"
         mode: "0600"
+      diff: false
       when: "'inventory_hostname' not in ansible_facts"
       delegate_to: localhost
       become: false
@@ -52,6 +53,7 @@
         content: "{{ rescue_kit_seen.result | default(rescue_kit_seen.msg) }}"
         dest: "{{ rescue_kit_results }}/{{ inventory_hostname }}.json"
         mode: "0600"
+      diff: false
       when: "'inventory_hostname' not in ansible_facts"
       delegate_to: localhost
       become: false

@@ -81,9 +81,10 @@
       rescue_kit.node.rescue_kit:
         command: apply plan.json --allowed-signers signers
         flags: "{{ rescue_kit_who }}"
+        local_files:
+          plan.json: "{{ rescue_kit_plan }}"
+          plan.json.sig: "{{ rescue_kit_plan }}.sig"
         files:
-          plan.json: "{{ lookup('ansible.builtin.file', rescue_kit_plan, rstrip=false) }}"
-          plan.json.sig: "{{ lookup('ansible.builtin.file', rescue_kit_plan ~ '.sig', rstrip=false) }}"
           signers: "{{ lookup('ansible.builtin.file', [lookup('ansible.builtin.env', 'PWD'), rescue_kit_signers] | path_join) }}"
       when: rescue_kit_plans is defined
 

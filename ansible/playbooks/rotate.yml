@@ -85,6 +85,22 @@
       register: rescue_kit_keys
       when: rescue_kit_phase != 'begin'
 
+    # A worker chooses its name and its address, which can be those of a machine of another cluster.
+    - name: Require that every node has a CA of this cluster
+      ansible.builtin.assert:
+        that: rescue_kit_pins[0] | intersect(rescue_kit_pins[1]) | length > 0
+        fail_msg: this host has no CA in common with {{ rescue_kit_first }}; its name or address may lead to another cluster
+        quiet: true
+      vars:
+        rescue_kit_pins: >-
+          {%- set found = [] -%}
+          {%- for cas in [rescue_kit_state.result.authorities, rescue_kit_keys.result.authorities] -%}
+          {%- set all = cas | map(attribute='signing') | list + cas | map(attribute='other') | flatten -%}
+          {%- set _ = found.append(all | map(attribute='pin') | list) -%}
+          {%- endfor -%}
+          {{ found }}
+      when: rescue_kit_phase != 'begin'
+
     - name: Require new keys
       ansible.builtin.assert:
         that: rescue_kit_keys.files | length > 0

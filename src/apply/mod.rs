@@ -248,24 +248,21 @@ pub fn overwrite(run: &mut Run, disk: &Disk) -> Result<(), ApplyError> {
             },
         }
     }
-    // Sparse files cost their owner no room.
-    if needed > run.dir.free_bytes()? {
-        let why = format!(
-            "has no room for the {} MiB that other programs wrote",
-            needed >> 20
-        );
-        return Err(StoreError::Refused {
-            path: run.dir.path(),
-            why,
-        }
-        .into());
-    }
+    // Sparse files cost their owner no room, and can grow at any time. The rollback itself needs some, too.
+    let mut room = run.dir.free_bytes()? / 2;
+    let path = run.dir.path();
+    let full = || StoreError::Refused {
+        path: path.clone(),
+        why: "has no room for what other programs wrote".to_owned(),
+    };
+    room.checked_sub(needed).ok_or_else(full)?;
     let commits = run.plan.phases.commit.clone().into_iter();
     for commit in commits.filter(|commit| foreign.contains(&commit.at)) {
         let step = commit.id;
         let seen = disk.read(&commit.at)?;
         let kept = match &seen {
             Observed::Present((_, Blob::File(bytes))) => {
+                room = room.checked_sub(bytes.len() as u64).ok_or_else(full)?;
                 let name = format!("foreign/{step}-{}", run.records().len());
                 run.dir.write(&name, bytes).map_err(RunError::from)?;
                 Some(name)

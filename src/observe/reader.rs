@@ -67,9 +67,6 @@ impl<'a> Reader<'a> {
             Observed::Absent => (Observed::Absent, Observed::Absent),
             Observed::Unknown(why) => (Observed::Unknown(why.clone()), Observed::Unknown(why)),
             Observed::Present((version, Blob::File(bytes))) => {
-                if !pem::is_read_by_go(&bytes) {
-                    self.odd.borrow_mut().insert(path.to_path_buf());
-                }
                 (Observed::Present(version), Observed::Present(bytes))
             },
             Observed::Present((_, Blob::Link(_))) => {
@@ -86,6 +83,12 @@ impl<'a> Reader<'a> {
         let now = digest(&version);
         if digest(self.objects.borrow_mut().entry(at).or_insert(version)) != now {
             return Ok(Observed::Unknown("changed while it was read".to_owned()));
+        }
+        if bytes
+            .present()
+            .is_some_and(|text| !pem::is_read_by_go(text))
+        {
+            self.odd.borrow_mut().insert(path.to_path_buf());
         }
         Ok(bytes)
     }
@@ -162,7 +165,17 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn certs(&self, path: &Path) -> Result<Observed<Vec<Cert>>, StoreError> {
-        Ok(flatten(self.bytes(path)?, parsed_certs))
+        let text = self.bytes(path)?;
+        // Ansible and `inspect --from` refuse results of several megabytes, and these list every name.
+        let is_of_other = |(uid, _)| ![0, rustix::process::geteuid().as_raw()].contains(&uid);
+        if text.present().is_some_and(|text| text.len() > 128 << 10)
+            && self.as_read(path).is_some_and(is_of_other)
+        {
+            return Ok(Observed::Unknown(
+                "has more than 128 KiB, and is not root's".to_owned(),
+            ));
+        }
+        Ok(flatten(text, parsed_certs))
     }
 
     pub(super) fn key(&self, path: &Path) -> Result<Observed<KeyFacts>, StoreError> {

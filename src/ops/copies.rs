@@ -123,13 +123,12 @@ pub fn write_etcd(
     }
     let encrypted = to.filter(|to| to.readers.is_some());
     let readers = encrypted.and_then(|to| to.readers);
-    let to = if let Some(to) = encrypted {
-        to.open()?
+    let (to, room) = if let Some(to) = encrypted {
+        (to.open()?, u64::MAX)
     } else {
         let own = own_directory(target);
         let directory = target.state.run_dir(&own, true)?;
-        refuse_full_disk(target, &own, &files)?;
-        directory
+        (directory, room_for(target, &own, &files)?)
     };
     let access = Access {
         disk: &target.disk,
@@ -142,7 +141,9 @@ pub fn write_etcd(
         .filter(|etcd| inventory.live.is_some() && etcd.status().is_ok())
     {
         let name = format!("etcd-snapshot-{run}.db");
-        return write(&to, readers, &name, &mut |file| Ok(etcd.snapshot(file)?));
+        return write(&to, readers, &name, &mut |to| {
+            Ok(etcd.snapshot(&mut Bounded { to, room })?)
+        });
     }
     // etcd may have begun another file of its log while it was asked.
     let mut links = Vec::new();
@@ -152,7 +153,30 @@ pub fn write_etcd(
         return Err(StoreError::Refused { path, why }.into());
     }
     let name = format!("etcd-files-{run}.tar");
-    write(&to, readers, &name, &mut |file| pack(target, &files, file))
+    write(&to, readers, &name, &mut |to| {
+        pack(target, &files, &mut Bounded { to, room })
+    })
+}
+
+/// A writer that takes `room` bytes. etcd's account can enlarge its files after they were measured, at no cost if they are sparse.
+struct Bounded<'a> {
+    to: &'a mut dyn Write,
+    room: u64,
+}
+
+impl Write for Bounded<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if bytes.len() as u64 > self.room {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        let written = self.to.write(bytes)?;
+        self.room -= written as u64;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.to.flush()
+    }
 }
 
 /// The directory for copies of etcd's data on the node.
@@ -160,8 +184,8 @@ pub fn own_directory(target: &Target) -> PathBuf {
     target.look.state_dir.join("etcd")
 }
 
-/// A full disk would stop etcd.
-fn refuse_full_disk(target: &Target, own: &Path, files: &[PathBuf]) -> Result<(), RescueError> {
+/// How many bytes a copy of these files may take, unless that is too little. A full disk would stop etcd.
+fn room_for(target: &Target, own: &Path, files: &[PathBuf]) -> Result<u64, RescueError> {
     let mut needed = HEADROOM;
     for path in files {
         let file = open(target, path)?;
@@ -170,7 +194,7 @@ fn refuse_full_disk(target: &Target, own: &Path, files: &[PathBuf]) -> Result<()
     }
     let free = target.state.free_bytes(own)?;
     if free > needed {
-        return Ok(());
+        return Ok(free - HEADROOM);
     }
     let (needed, free) = (needed >> 20, free >> 20);
     Err(failed(own, CopyError::Space { needed, free }))
@@ -363,6 +387,17 @@ mod tests {
         };
         assert_eq!(packed(2048).unwrap(), packed(512).unwrap());
         assert_eq!(packed(100), None);
+    }
+
+    #[test]
+    fn a_file_that_has_grown_since_it_was_measured_fills_no_disk() {
+        let node = tempfile::tempdir().unwrap();
+        let file = File::create(node.path().join("db")).unwrap();
+        file.set_len(1 << 20).unwrap();
+        let (mut to, room) = (Vec::new(), 1 << 16);
+        let bounded = &mut Bounded { to: &mut to, room };
+        let packed = pack(&Target::of_kubeadm(node.path()), &["/db".into()], bounded);
+        assert!(packed.is_err() && to.len() as u64 <= room);
     }
 
     #[test]

@@ -41,7 +41,7 @@ use crate::pki::utc::Utc;
 use crate::plan::step::{Phase, StepId};
 
 pub use refusal::unusable_place;
-use refusal::{other_key, taken_file, why_unable_to_sign};
+use refusal::{other_key, planted_key, taken_file, why_unable_to_sign};
 use replacement::{Issued, Replacement};
 use restarts::Restarts;
 use rotation::Rotation;
@@ -739,9 +739,10 @@ impl Draft {
                     mistrusts,
                 };
                 let replacements = issued.replacements();
-                if let Some(refusal) =
-                    taken_file(&issued, &replacements).or_else(|| other_key(&issued))
-                {
+                let refusal = taken_file(&issued, &replacements)
+                    .or_else(|| planted_key(&issued, &replacements))
+                    .or_else(|| other_key(&issued));
+                if let Some(refusal) = refusal {
                     self.refusals.push(refusal);
                     return;
                 }

@@ -10,6 +10,7 @@ use crate::node::location::{Observed, Place};
 use crate::pki::cert::Cert;
 use crate::pki::name::quoted_path;
 use crate::plan::replacement::{Issued, Replacement};
+use crate::plan::step::Slot;
 
 /// Returns why a CA cannot sign, as a sentence fragment, and the remedy; `None` if it can.
 pub(super) fn why_unable_to_sign(
@@ -154,6 +155,25 @@ pub(super) fn taken_file(issued: &Issued, new: &[Replacement]) -> Option<Finding
         ),
         remedy: Remedy::from("correct that path in its configuration")
             .or(Remedy::Skip(credential.id.clone())),
+    })
+}
+
+/// Refuses to copy a key that another account may have put in its place. The copy would get the owner of the component.
+pub(super) fn planted_key(issued: &Issued, new: &[Replacement]) -> Option<Finding> {
+    let own = issued.credential;
+    let mut slots = new.iter().flat_map(|new| &new.parts);
+    let is_copied = issued.reuses() && slots.any(|(slot, _)| matches!(slot, Slot::Key | Slot::Pem));
+    (is_copied && own.key_may_be_planted).then(|| Finding {
+        code: Code::ForeignOwner,
+        severity: Severity::Critical,
+        subject: own.id.clone(),
+        text: format!(
+            "{} ({}) needs its key written again, but another account may have exchanged that file",
+            own.id,
+            own.placement.key_path().display()
+        ),
+        remedy: Remedy::from("give it a new key: leave out --key reuse")
+            .or(Remedy::Skip(own.id.clone())),
     })
 }
 

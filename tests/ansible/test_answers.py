@@ -12,6 +12,7 @@ from unittest import mock
 
 import rescue_kit
 from ansible.errors import AnsibleActionFail
+from ansible.parsing.vault import is_encrypted
 
 
 def answer(script):
@@ -159,6 +160,12 @@ class AnswersOfNodes(unittest.TestCase):
     def test_what_drop_leaves_open_is_shown(self):
         left = {"stdout": b'{"next": [{"consumer": "ca", "why": "watches go on:", "command": "restart"}]}', "stderr": b""}
         self.assertEqual(rescue_kit.ended("ca rotate drop", 0, left)["warnings"], ["ca: watches go on: restart"])
+
+    def test_no_text_of_a_node_is_one_of_ansible_vault(self):
+        text = "$ANSIBLE_VAULT;1.1;AES256\n6162"
+        with self.assertRaisesRegex(AnsibleActionFail, "Ansible Vault"):
+            rescue_kit.ended("plan", 0, {"stdout": b"{}", "stderr": b"", "work/plan.json": text.encode()})
+        self.assertFalse(is_encrypted(rescue_kit.printable(text)))
 
     def test_messages_are_not_padded(self):
         self.assertEqual(rescue_kit.printable("ok" + " " * 200 + "\u2800cp1"), "ok \N{REPLACEMENT CHARACTER}cp1")

@@ -1,5 +1,6 @@
 """A node chooses its facts, which Ansible may have cached."""
 
+import json
 import os
 import pathlib
 import shutil
@@ -48,6 +49,24 @@ class Names(unittest.TestCase):
                 ran = subprocess.run(words, cwd=home, env=settings, input="", capture_output=True, text=True, check=False)
                 self.assertEqual(ran.returncode, 2, ran.stdout)
                 self.assertIn(refusal, ran.stdout)
+
+
+class OtherCluster(unittest.TestCase):
+    def test_a_rotation_changes_no_host_without_a_ca_of_this_cluster(self):
+        def cas(signing, *other):
+            return {"result": {"authorities": [{"signing": {"pin": signing}, "other": [{"pin": pin} for pin in other]}]}}
+
+        for own, is_refused in ((cas("other"), True), (cas("old"), False), (cas("first", "new"), False)):
+            with self.subTest(own), tempfile.TemporaryDirectory() as home:
+                shutil.copytree(COLLECTION, f"{home}/ansible_collections/rescue_kit/node")
+                pathlib.Path(home, "hosts.ini").write_text("[control_planes]\ncp1 ansible_connection=local\n[workers]\n[given_up]\n")
+                known = {"rescue_kit_rotate": "ca", "rescue_kit_phase": "trust", "rescue_kit_state": own}
+                known["rescue_kit_keys"] = {**cas("new", "old"), "files": {}}
+                words = ["ansible-playbook", "-i", "hosts.ini", "-e", json.dumps(known), "rescue_kit.node.rotate"]
+                words.append("--start-at-task=Require that every node has a CA of this cluster")
+                settings = {"ANSIBLE_COLLECTIONS_PATH": home, "HOME": home, "LC_ALL": "C.UTF-8", "PATH": os.environ["PATH"]}
+                said = subprocess.run(words, cwd=home, env=settings, input="", capture_output=True, text=True, check=False).stdout
+                self.assertIn("has no CA in common with cp1" if is_refused else "there are no new keys on cp1", said)
 
 
 class EtcdMachines(unittest.TestCase):

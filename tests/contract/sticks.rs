@@ -757,7 +757,39 @@ fn a_link_that_an_account_left_in_a_directory_of_roots_prevents_no_restore() {
 fn a_rollback_over_sparse_files_fills_no_disk() {
     let script = r"cp -a root stick; mkdir disk; mount --bind stick disk; export RESCUE_KIT_ROOT=$PWD/disk/root; rk run --all --yes
         cd disk/root/etc/kubernetes/pki; truncate --size 15M apiserver*.* etcd/server.* etcd/peer.*; cd - >/dev/null
-        refused 'has no room' rollback --overwrite --yes; [ ! -e disk/root/var/lib/rescue-kit/runs/*/foreign ]";
+        refused 'has no room' rollback --overwrite --yes; [ ! -e disk/root/var/lib/rescue-kit/runs/*/foreign ]
+        cd disk/root/etc/kubernetes/pki; truncate --size $(($(df --output=avail . | tail -n 1) / 8 - 100))K apiserver*.* etcd/server.*; truncate --size 1 etcd/peer.*
+        cd - >/dev/null; refused 'has no room' rollback --overwrite --yes";
+    with_stick("ext4", script);
+}
+
+/// With `user_allow_other` in `/etc/fuse.conf`, any user can make such a mount over a directory of his.
+#[test]
+fn root_uses_no_file_system_that_an_account_serves() {
+    let script = r#"cp -a "$pki/etcd" his; echo secret >root/etc/shadow; ln -sf /etc/shadow his/peer.crt; ln -s /etc his/up
+        rm "$pki"/etcd/*; chown 998 "$pki/etcd"; ln -sf up/shadow his/server.crt; truncate --size 8M served; mkfs.ext4 -q -d his served
+        setpriv --ruid 998 fuse2fs -o allow_other served "$pki/etcd"; trap 'umount "$pki/etcd"' EXIT; grep -q user_id=998 /proc/self/mounts
+        rk run --all --yes || true; [ "$(cat root/etc/shadow)" = secret ]; diff -r --no-dereference -x lost+found his "$pki/etcd"
+        rk backup create | grep 'left out.*etcd.*he has mounted it'
+        if tar -xOf root/var/lib/rescue-kit/backups/* | grep -qx secret; then exit 1; fi"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_key_that_an_account_may_have_exchanged_is_not_copied_for_an_answer() {
+    let script = r#"cp "$pki"/etcd/ca.* .; rk csr generate --all --only etcd-server --key reuse --out asked
+        rk csr sign asked --profile kubeadm --ca-id etcd-ca --ca-cert ca.crt --ca-key ca.key
+        cd "$pki/etcd"; mkdir own; mv server.* own; sed -i 's,pki/etcd/server,pki/etcd/own/server,' ../../manifests/etcd.yaml
+        sed -i 's/^/ /' own/server.key; echo x >own/server.crt; chown 1000 own; cd - >/dev/null
+        refused 'needs its key written again, but another account may have exchanged' csr install asked --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_large_certificate_file_of_an_account_is_not_listed() {
+    let script = r#"own=$pki/etcd/healthcheck-client.crt; for _ in $(seq 8); do cat "$own" "$own" >twice; cp twice "$own"; done
+        said() { rk inspect | tr -s ' \n' ' '; }; if said | grep '128 KiB'; then exit 1; fi
+        chown 998 "$own"; said | grep 'has more than 128 KiB, and is not root'"#;
     with_stick("ext4", script);
 }
 

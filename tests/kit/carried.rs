@@ -33,6 +33,22 @@ fn stand_ins(bench: &Bench) -> std::path::PathBuf {
 }
 
 #[test]
+fn a_node_does_not_reach_the_left_edge_of_the_terminal() {
+    let bench = Bench::new();
+    run(&["kit", "build", "--out", &bench.text("kit")], &[]).exits(0);
+    let ssh = stand_ins(&bench).join("ssh");
+    let says = r"printf 'ok\t\t\t\t\t\t\t\t%70s\n' 'cp1: send the key'; exit 1";
+    fs::write(ssh, format!("#!/bin/sh\n{says}\n")).unwrap();
+    let line = "stty cols 60; PATH=$PWD/bin:$PATH sh kit/scripts/nodes.sh J CHG-1 e1";
+    let said = other("script", &["-qc", line, "/dev/null"], bench.0.path()).stdout;
+    assert!(
+        said.contains("send the key") && !said.contains('\t'),
+        "{said}"
+    );
+    assert!(said.lines().all(|line| line.len() <= 60), "{said}");
+}
+
+#[test]
 fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
     let node = Node::real("p256", "expired");
     let bench = Bench::new();

@@ -25,6 +25,7 @@ ARGUMENTS = {
     "fetch": {"type": "path"},
     "files": {"type": "dict", "default": {}},
     "flags": {"type": "dict", "default": {}},
+    "local_files": {"type": "dict", "default": {}},
     "path": {"type": "path", "default": "/usr/local/sbin/rescue-kit"},
     "stdin": {"type": "raw", "default": ""},
     "unchecked": {"type": "list", "elements": "str", "default": []},
@@ -58,6 +59,8 @@ MOST_DIFF = 1 << 15
 MOST_FILES = 10_000
 MOST_DEPTH = 32
 MOST_WARNINGS = 10
+# `copy` decrypts a text that begins so, and a node could have an encrypted file of the inventory.
+VAULT = "$ANSIBLE_VAULT"
 # The longest message of a node, in characters.
 MOST_SHOWN = 4000
 
@@ -142,7 +145,8 @@ class ActionModule(ActionBase):
         words = [self.options["path"], *shlex.split(command), *as_words(flags), "--yes", "--no-input", "--output=json"]
         if self._task.check_mode and (is_change or command.startswith("csr ")):
             words.append("--check")
-        files, stdin = self.options["files"], self.options["stdin"]
+        local = {name: read_text(path) for name, path in self.options["local_files"].items()}
+        files, stdin = self.options["files"] | local, self.options["stdin"]
         # The names may come from another node, and a shell deletes the files afterwards.
         if not all(PLAIN_NAME.fullmatch(name) for name in files):
             raise AnsibleActionFail("`files` has a name that is not a plain file name")
@@ -208,6 +212,14 @@ def refuse_facts(variables):
     for name in facts:
         if name.startswith("rescue_kit_") or name in ("groups", "hostvars", "inventory_hostname", "play_hosts"):
             raise AnsibleActionFail(f"the node has set the fact {printable(name)}, which overrides your variable; look at the node")
+
+
+def read_text(path):
+    """A file of the controller as it is. The lookup `file` would decrypt a text of Ansible Vault that somebody put there."""
+    try:
+        return pathlib.Path(path).read_bytes().decode(errors="replace")
+    except OSError as error:
+        raise AnsibleActionFail(f"cannot read {path}: {error.strerror}") from error
 
 
 def short_digest(content):
@@ -289,7 +301,7 @@ def last_line(text):
 def printable(text):
     """Ansible prints messages as they are, and this one is from a node. With blanks, or with letters that look like them, it could reach the
     next line, and seem to be a message of another node there."""
-    return re.sub(" +", " ", re.sub("[^ -~]", "\N{REPLACEMENT CHARACTER}", text[:MOST_SHOWN]))
+    return re.sub(" +", " ", re.sub("[^ -~]", "\N{REPLACEMENT CHARACTER}", text[:MOST_SHOWN])).replace(VAULT, VAULT[1:])
 
 
 def ended(command, status, left):
@@ -318,6 +330,8 @@ def ended(command, status, left):
         more = f" (the first of {len(reasons)} reasons)" if len(reasons) > 1 else ""
         return {**result, "failed": True, "msg": reasons[0] + more, "reasons": reasons}
     made = {name.removeprefix("work/"): content.decode(errors="replace") for name, content in left.items() if name.startswith("work/")}
+    if any(text.lstrip().startswith(VAULT) for text in made.values()):
+        raise AnsibleActionFail("the node has sent a text of Ansible Vault; look at the node")
     # A node that "works, but" succeeds, and nobody would read why.
     if not status and (reasons := left_to_do(command, answer) + sentences(answer)):
         more = [f"and {len(reasons) - MOST_WARNINGS} more; on the node: rescue-kit verify"] if len(reasons) > MOST_WARNINGS else []

@@ -35,6 +35,10 @@ DOCUMENTATION:
       description: Texts by their names, which the command finds as files in its working directory. They are deleted when it has ended.
       type: dict
       default: {}
+    local_files:
+      description: Further such files by their names, each with its path on the controller. Ansible Vault does not decrypt them.
+      type: dict
+      default: {}
     unchecked:
       description: The names of those O(files) that came from a node that you do not trust. rescue-kit checks them like files on a stick.
       type: list

@@ -134,7 +134,7 @@ pub(super) fn observed_error<T>(
         },
         (Errno::ACCESS | Errno::PERM, _) => "permission denied".to_owned(),
         (ESCAPES, _) => {
-            "is behind a link of another user, or in his directory, that leads out of his directories".to_owned()
+            "is behind a link of another user, or in his directory, that leads out of his directories; or he has mounted it".to_owned()
         },
         (Errno::LOOP, _) => LOOP.to_owned(),
         (Errno::NOTDIR, _) => "lies below something that is not a directory".to_owned(),

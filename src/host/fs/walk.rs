@@ -5,6 +5,7 @@
 //!
 //! A link of another user may lead only into directories of that user. Otherwise the account of etcd, which owns the directory with its
 //! certificates, could make root read and replace any file. A link of root's below such a directory counts as that user's, who can rename what is there.
+//! No path may pass a file system that such a user serves.
 
 use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
@@ -17,7 +18,7 @@ use rustix::io::Errno;
 use rustix::process::geteuid;
 
 use super::descriptor::file_type;
-use super::rights::{acts_for_user, is_of_process};
+use super::rights::{acts_for_user, is_of_process, mounter};
 use super::{attributes, retry};
 
 /// The error for a link of another user that leads out of his directories.
@@ -75,6 +76,13 @@ impl Resolver {
 
 /// Whoever owns one of these can exchange the manifests, and so counts as root. kubespray gives the second to `kube`, with links of root's.
 const OF_MANIFESTS: [&str; 2] = ["etc", "etc/kubernetes"];
+
+/// Whether another user has mounted a program's file system (FUSE) below the root, and a file is on it. That program can show its
+/// links as root's, and reads all that is written there.
+pub(super) fn is_served_by_user(root: BorrowedFd<'_>, file: BorrowedFd<'_>, stat: &Stat) -> bool {
+    mounter(file, stat).is_some_and(|uid| uid != geteuid().as_raw())
+        && !fstat(root).is_ok_and(|top| top.st_dev == stat.st_dev)
+}
 
 /// A link that another user than root and that of this thread controls.
 pub(super) struct ForeignLink {
@@ -160,7 +168,7 @@ pub(super) fn confined(
             && inside().all(|directory| link.can_enter(directory))
             && inside().chain([root]).any(|directory| link.owns(directory))
     };
-    if !earlier.iter().chain(&parents.links).all(stays) {
+    if parents.is_served || !earlier.iter().chain(&parents.links).all(stays) {
         return Err(ESCAPES);
     }
     parents.open()
@@ -197,6 +205,7 @@ fn descend<'a>(
         inside: Vec::new(),
         links: Vec::new(),
         is_by_process: false,
+        is_served: false,
     };
     let mut ahead: VecDeque<OsString> = components(path).collect();
     let (mut links, mut steps) = (0, 0);
@@ -278,6 +287,8 @@ struct Parents<'a> {
     links: Vec<ForeignLink>,
     /// Whether one led into `/proc`. A user owns the directories of his processes, and can make their files and links seem to be root's.
     is_by_process: bool,
+    /// Whether a part of the path [`is_served_by_user`].
+    is_served: bool,
 }
 
 impl Parents<'_> {
@@ -301,6 +312,7 @@ impl Parents<'_> {
         let (next, stat) = entry(self.here(), &name)?;
         pass(next.as_fd(), &stat);
         self.is_by_process |= is_by_user && is_of_process(next.as_fd());
+        self.is_served |= is_served_by_user(self.root, next.as_fd(), &stat);
         match file_type(&stat) {
             FileType::Directory => {
                 self.inside.push((name, next));

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, StatxAttributes, StatxFlags};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, Stat, StatxAttributes, StatxFlags};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
@@ -34,6 +34,8 @@ pub struct Disk {
     handle: OwnedFd,
     root: PathBuf,
     resolver: Resolver,
+    /// The device of the root.
+    device: Option<u64>,
     pub(super) is_live: bool,
     /// If the root is a directory of exported manifests.
     pub(super) secrets: Option<Secrets>,
@@ -63,6 +65,7 @@ impl Disk {
         };
         Ok(Self {
             resolver: Resolver::detect(handle.as_fd()),
+            device: rustix::fs::fstat(&handle).ok().map(|stat| stat.st_dev),
             handle,
             root: at,
             is_live,
@@ -80,6 +83,7 @@ impl Disk {
             })?,
             root: self.root.clone(),
             resolver: self.resolver,
+            device: self.device,
             is_live: self.is_live,
             secrets: None,
         })
@@ -128,6 +132,10 @@ impl Disk {
                     Err(Errno::NOENT) if last.is_none() => None,
                     Err(error) => return look::observed_error(error, at, last.as_deref()),
                 };
+            let on = stat.or_else(|| rustix::fs::fstat(&directory).ok());
+            if on.is_some_and(|on| self.is_served_by_user(directory.as_fd(), &on)) {
+                return look::observed_error(ESCAPES, at, last.as_deref());
+            }
             let is_link = stat.is_some_and(|s| file_type(&s) == FileType::Symlink);
             if !is_link || matches!(at, Place::Entry(_)) {
                 let name = name.to_owned();
@@ -147,6 +155,11 @@ impl Disk {
             last = Some(target);
         }
         Ok(Observed::Unknown(look::LOOP.to_owned()))
+    }
+
+    /// Asks the kernel only about a file on another device than the root: a look reads hundreds.
+    fn is_served_by_user(&self, directory: BorrowedFd<'_>, file: &Stat) -> bool {
+        self.device != Some(file.st_dev) && walk::is_served_by_user(self.handle(), directory, file)
     }
 
     /// Why a file can be neither renamed nor replaced although its directory can be written, and the command that changes that.
