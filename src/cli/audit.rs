@@ -14,13 +14,13 @@ use crate::cli::execution;
 use crate::cli::exit::Exit;
 use crate::cli::preview;
 use crate::cli::terminal::{document, stderr, stdout};
-use crate::node::profile::{Profile, builtin};
+use crate::node::profile::Profile;
 use crate::ops::failure::RescueError;
 use crate::ops::ledger::{Ledger, read as read_ledger};
 use crate::ops::rescue;
 use crate::ops::runs;
 use crate::ops::target::Target;
-use crate::pki::name::{printable, printable_path, word};
+use crate::pki::name::{printable, printable_path};
 use crate::plan::step::StepId;
 use crate::report::audit;
 use crate::report::ledger;
@@ -269,12 +269,7 @@ fn layout(target: &Target, run: &Run) -> Result<Profile, Failure> {
         return Ok(profile);
     }
     if run.plan.profile != target.profile.name {
-        let (then, now) = (word(&run.plan.profile), word(&target.profile.name));
-        let text = format!("the run had the layout {then}, and these files now have {now}");
-        let is_built_in = builtin::text(&run.plan.profile).is_some();
-        let named = if is_built_in { &then } else { "FILE" };
-        let hint = format!("name the layout of the run: --profile {named}");
-        return Err(Failure::new(Exit::Refused, text, hint));
+        return Err(execution::other_layout(target, run));
     }
     Ok(target.profile.clone())
 }

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::apply::Archive;
 use crate::apply::journal::{Converged, Copied, Meter, RunEnd};
-use crate::apply::run_dir;
+use crate::apply::run_dir::{self, Run};
 use crate::cli::args::{Global, Keeping};
 use crate::cli::config;
 use crate::cli::context::Context;
@@ -23,6 +23,7 @@ use crate::host::clock::Stopwatch;
 use crate::node::inventory::Inventory;
 use crate::node::live_state::{Check, Outcome};
 use crate::node::location::Place;
+use crate::node::profile::builtin;
 use crate::ops::failure::RescueError;
 use crate::ops::rescue;
 use crate::ops::rescue::Done;
@@ -31,7 +32,7 @@ use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::AuditKey;
-use crate::pki::name::{printable_path, quoted, quoted_path};
+use crate::pki::name::{printable_path, quoted, quoted_path, word};
 use crate::plan::diff::{self, Diff};
 use crate::plan::step::{Commit, Remaining, StepId};
 use crate::plan::{Plan, Policy};
@@ -259,6 +260,34 @@ pub(super) fn refuse_signing_for_copy(target: &Target, key: Option<&Path>) -> Re
         target.state.root().display()
     );
     Err(Failure::new(Exit::Refused, text, WITHOUT_KEY))
+}
+
+/// Judges copied files by the profile of the run that is finished or undone: by now they could seem to have another.
+pub(super) fn take_layout_of_run(target: &mut Target, name: &str) -> Result<(), Failure> {
+    if target.disk.is_live() || target.disk.is_in_cluster() {
+        return Ok(());
+    }
+    let run = runs::open_run(target, name)?;
+    match rescue::recorded_layout(target, &run) {
+        Some(profile) if profile.secrets.is_none() && !target.disk.has_secrets() => {
+            target.profile = profile
+        },
+        // Secrets are opened and checked for one layout.
+        Some(profile) if profile.name != target.profile.name => {
+            return Err(other_layout(target, &run));
+        },
+        _ => {},
+    }
+    Ok(())
+}
+
+pub(super) fn other_layout(target: &Target, run: &Run) -> Failure {
+    let (then, now) = (word(&run.plan.profile), word(&target.profile.name));
+    let text = format!("the run had the layout {then}, and these files now have {now}");
+    let is_built_in = builtin::text(&run.plan.profile).is_some();
+    let named = if is_built_in { &then } else { "FILE" };
+    let hint = format!("name the layout of the run: --profile {named}");
+    Failure::new(Exit::Refused, text, hint)
 }
 
 /// Warns of the audit of an earlier run in a copied tree: the operator would write its signer down as a proof.

@@ -9,7 +9,7 @@ use crate::cli::context::Context;
 use crate::cli::error::Failure;
 use crate::cli::execution::{
     ask, carry_out, chosen, consent, done_elsewhere, execute, finish, nothing,
-    refuse_signing_for_copy, warn_of_copied_records, with_options,
+    refuse_signing_for_copy, take_layout_of_run, warn_of_copied_records, with_options,
 };
 use crate::cli::exit::Exit;
 use crate::cli::terminal::stderr;
@@ -233,7 +233,7 @@ pub(super) fn resume(
         Some(name) => chosen(&target, name)?,
         None => runs::unfinished_run(&target)?.ok_or(RescueError::NoRun("resume"))?,
     };
-    rescue::take_layout_of_run(&mut target, &name)?;
+    take_layout_of_run(&mut target, &name)?;
     end(
         context,
         &target,
@@ -257,7 +257,7 @@ pub(super) fn rollback(
         Some(name) => chosen(&target, name)?,
         None => runs::run_to_undo(&target)?,
     };
-    rescue::take_layout_of_run(&mut target, &name)?;
+    take_layout_of_run(&mut target, &name)?;
     if !despite_expired {
         let flag = if overwrite { " --overwrite" } else { "" };
         rescue::refuse_outage(&target, &name, &format!("rescue-kit rollback {name}{flag}"))?;

@@ -943,17 +943,6 @@ pub fn recorded_layout(target: &Target, run: &Run) -> Option<Profile> {
     audit::layout(run).ok().flatten()
 }
 
-/// Judges copied files by the profile of the run that is finished or undone: by now they could seem to have another.
-pub fn take_layout_of_run(target: &mut Target, name: &str) -> Result<(), RescueError> {
-    if target.disk.is_live() || target.disk.has_secrets() {
-        return Ok(());
-    }
-    if let Some(profile) = recorded_layout(target, &runs::open_run(target, name)?) {
-        target.profile = profile;
-    }
-    Ok(())
-}
-
 pub(super) fn write_audit(
     target: &Target,
     run: &Run,

@@ -126,7 +126,8 @@ pub fn is_own(target: &Target, sha256: Digest) -> Result<bool, RescueError> {
         let run = runs::open_run(target, name);
         let dir = target.state.run_dir(&runs::run_path(target, name), false)?;
         if run.is_ok_and(|run| journal::backups(run.records()).any(|known| known == sha256))
-            || read_entry(&dir, run_dir::BACKUP)?.is_some_and(|(kept, _)| kept.sha256 == sha256)
+            || Backup::read(&dir, run_dir::BACKUP)?
+                .is_some_and(|bytes| Digest::of(&bytes) == sha256)
         {
             return Ok(true);
         }
@@ -145,7 +146,7 @@ pub fn backups(target: &Target) -> Result<(Vec<Kept>, Vec<String>), RescueError>
         .map(|(name, _)| name.to_string_lossy().into_owned())
     {
         let dir = target.state.run_dir(&backups_dir(target), false)?;
-        match read_entry(&dir, &name)? {
+        match read_entry(target, &dir, &name)? {
             Some((kept, true)) if is_own(target, kept.sha256)? => all.push(kept),
             other => others.extend(other.map(|(kept, _)| kept.path)),
         }
@@ -154,7 +155,7 @@ pub fn backups(target: &Target) -> Result<(Vec<Kept>, Vec<String>), RescueError>
         let dir = target
             .state
             .run_dir(&runs::run_path(target, &name), false)?;
-        match read_entry(&dir, run_dir::BACKUP)? {
+        match read_entry(target, &dir, run_dir::BACKUP)? {
             Some((kept, true)) => all.push(kept),
             other => others.extend(other.map(|(kept, _)| kept.path)),
         }
@@ -274,20 +275,10 @@ pub struct Chosen<'a> {
 }
 
 impl Chosen<'_> {
-    /// Whether a place is among the named ones, or a link on the way to them.
-    fn has(&self, place: &Place) -> bool {
-        let is_named = |path: &String| {
-            place.path().starts_with(path)
-                || matches!(place, Place::Entry(link) if Path::new(path).starts_with(link))
-        };
-        self.only.is_empty() || self.only.iter().any(is_named)
-    }
-
-    /// Whether a link leads to a named place. Other files of the backup would follow it to any other.
-    fn contains_target(&self, link: &Path, to: &Path) -> bool {
-        let target = link.parent().unwrap_or(link).join(to);
-        let is_plain = target.components().all(|part| part != Component::ParentDir);
-        self.only.is_empty() || is_plain && self.only.iter().any(|path| target.starts_with(path))
+    /// Whether a place is a link on the way to a named path.
+    fn is_on_the_way(&self, place: &Place) -> bool {
+        let mut only = self.only.iter().map(Path::new);
+        matches!(place, Place::Entry(link) if only.any(|path| path.starts_with(link)))
     }
 
     /// The first path of `only` at which the backup has nothing.
@@ -392,17 +383,24 @@ fn steps(
         .iter()
         .map(|path| resolved(disk, Path::new(path), owner));
     let real = real.collect::<Result<Vec<_>, _>>()?;
-    let is_named =
-        |place: &Place| chosen.has(place) || real.iter().any(|path| place.path().starts_with(path));
+    let is_named = |path: &Path| {
+        let mut named = chosen
+            .only
+            .iter()
+            .map(Path::new)
+            .chain(real.iter().map(PathBuf::as_path));
+        let is_plain = path.components().all(|part| part != Component::ParentDir);
+        chosen.only.is_empty() || is_plain && named.any(|named| path.starts_with(named))
+    };
     let (mut steps, mut of_users, mut planned) = (Vec::new(), Vec::new(), BTreeMap::new());
     for (source, version) in entries {
         let Some(place) = &restored_at(source, entries) else {
             continue;
         };
-        if !is_named(place) {
+        let path = place.path();
+        if !is_named(path) && !chosen.is_on_the_way(place) {
             continue;
         }
-        let path = place.path();
         if is_of_user(disk, inventory, place, owner)? {
             of_users.push(place.clone());
             continue;
@@ -417,21 +415,19 @@ fn steps(
             },
             seen => seen,
         };
-        if let Some(to) = version
-            .link
-            .as_ref()
-            .filter(|to| !chosen.contains_target(path, to))
-        {
+        // Other files of the backup would follow it to any place, or be found by way of it at any other.
+        let parent = path.parent().unwrap_or(path);
+        let leaves = |to: &&PathBuf| !is_named(path) || !is_named(&parent.join(to));
+        if let Some(to) = version.link.as_ref().filter(leaves) {
             let to = word(&to.to_string_lossy());
             return Err(StoreError::Refused {
                 path: path.to_path_buf(),
                 why: format!(
-                    "would become a link to {to}, which has `..` or leads out of the paths of --only-path"
+                    "would become a link to {to}, which has `..`, or lies or leads out of the paths of --only-path"
                 ),
             });
         }
         // Several paths can lead to one file.
-        let parent = path.parent().unwrap_or(path);
         let parent = disk.real_path_within(parent, owner)?;
         match planned.insert(parent.join(path.file_name().unwrap_or_default()), version) {
             None => steps.push(step(steps.len(), place, (source, version), seen)),
@@ -662,8 +658,13 @@ fn step(
     }
 }
 
-/// Also says whether the file is unencrypted, as all that a node keeps. A copied tree could pass another node's encrypted one off as its own.
-fn read_entry(dir: &RunDir, name: &str) -> Result<Option<(Kept, bool)>, RescueError> {
+/// Also says whether the file can be the node's. A copied tree could pass off as its own another node's encrypted backup, or that of the disk
+/// that was mounted at its path before.
+fn read_entry(
+    target: &Target,
+    dir: &RunDir,
+    name: &str,
+) -> Result<Option<(Kept, bool)>, RescueError> {
     let Some(bytes) = Backup::read(dir, name)? else {
         return Ok(None);
     };
@@ -673,5 +674,10 @@ fn read_entry(dir: &RunDir, name: &str) -> Result<Option<(Kept, bool)>, RescueEr
         size: bytes.len() as u64,
         sha256: Digest::of(&bytes),
     };
-    Ok(Some((kept, !is_encrypted(&bytes))))
+    let is_shared = !target.disk.is_live() && !target.has_copied_state();
+    let is_of_other = match is_shared.then(|| Backup::unpack(&bytes)) {
+        Some(Ok(backup)) => observe::is_other_machine(&target.disk, backup.manifest.node.id)?,
+        _ => false,
+    };
+    Ok(Some((kept, !is_encrypted(&bytes) && !is_of_other)))
 }

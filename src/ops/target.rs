@@ -267,10 +267,10 @@ fn refuse_other_layouts(disk: &Disk, profile: &Profile, place: &str) -> Result<(
 /// Refuses a manifest that has anything else than the Secrets that the layout gives to a tenant: the operator applies the whole file.
 fn refuse_mixed(disk: &Disk, profile: &Profile, tenant: &str) -> Result<(), TargetError> {
     let names = names_of_secrets(profile, tenant);
-    let secrets = disk.secrets()?.into_iter().map(|(secret, _)| secret);
     // Anybody can put a tenant's label on other Secrets, and a name such as `a-b-ca` can be that of a tenant `a` or `a-b`.
-    let mut of_tenant = secrets.filter(|secret| names.contains(&secret.name));
-    let Some(first) = of_tenant.next() else {
+    let secrets = disk.secrets()?.into_iter();
+    let Some((first, path)) = secrets.min_by_key(|(secret, _)| !names.contains(&secret.name))
+    else {
         return Ok(());
     };
     // With placeholders: whoever made the export could name the Secrets of others.
@@ -285,7 +285,12 @@ fn refuse_mixed(disk: &Disk, profile: &Profile, tenant: &str) -> Result<(), Targ
         let (secret, export) = (first.name, export());
         return Err(TargetError::NoNamespace { secret, export });
     }
-    match disk.mixed(&names, &first.namespace)? {
+    let mixed = if names.contains(&first.name) {
+        disk.mixed(&names, &first.namespace)?
+    } else {
+        path.map(|path| (path, format!("Secret {}", first.name)))
+    };
+    match mixed {
         None => Ok(()),
         Some((path, other)) => Err(TargetError::Mixed {
             path: disk.root().join(path.strip_prefix("/").unwrap_or(&path)),

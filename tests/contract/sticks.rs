@@ -682,6 +682,47 @@ fn no_link_in_a_backup_leads_a_restore_out_of_the_named_paths() {
 }
 
 #[test]
+fn neither_dots_nor_a_link_above_the_named_paths_widen_a_restore() {
+    let script = r#"export RESCUE_KIT_STATE_DIR=$PWD/state; top=$PWD/root/etc/kubernetes; touch "$top/manifests/evil.yaml"; ln -s pki/etcd/../../manifests "$top/old"
+        rk backup create; rm "$top/manifests/evil.yaml" "$top/old" "$pki/etcd/peer.crt"
+        rk backup restore state/roots/*/backups/* --only-path /etc/kubernetes/pki/etcd --yes; [ -s "$pki/etcd/peer.crt" ]; [ ! -e "$top/manifests/evil.yaml" ]
+        cp -a root other; mv other/etc/kubernetes/* other/var/lib/kubelet/pki; rmdir other/etc/kubernetes; ln -s /var/lib/kubelet/pki other/etc/kubernetes
+        mkdir copies; rk --root other backup create --to copies; rm -r "$top"
+        refused 'lies or leads out of the paths' --profile kubeadm backup restore copies/* --sha256 "$(cat copies/* | sha256sum | cut -c-64)" --yes \
+            --only-path /etc/kubernetes/pki --only-path /var/lib/kubelet/pki"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_list_of_backups_has_no_digest_of_the_disk_that_was_at_this_path_before() {
+    let script = r#"export RESCUE_KIT_STATE_DIR=$PWD/state; rk run --all --yes; rk backup create; [ "$(rk backup list | wc -l)" = 2 ]
+        openssl rand -hex 16 >root/etc/machine-id; rk backup list >list; [ ! -s list ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn exported_secrets_are_rolled_back_only_as_what_they_were() {
+    let script = r#"export RESCUE_KIT_STATE_DIR=$PWD/state RESCUE_KIT_ROOT=$PWD/export; mkdir export; cp "$TENANT" export; rk run --yes
+        mkdir -p export/var/lib/rancher/k3s/server/tls; refused 'the run had the layout cluster-api' rollback --yes; rm -r export/var
+        sed -i 's,cluster.x-k8s.io/cluster-name: .*,&x,' export/secrets.yaml; refused 'has not only the Secrets of one tenant' rollback --yes --profile cluster-api"#;
+    let tenant = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/tenants/cluster-api/expired/secrets.yaml"
+    );
+    with_stick("ext4", &script.replace("$TENANT", tenant));
+}
+
+#[test]
+fn a_forged_administrator_in_a_copied_tree_chooses_no_groups() {
+    let script = r#"openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out crt -subj /O=chosen/CN=kubernetes-admin
+        sed -i "s,client-certificate-data:.*,client-certificate-data: $(base64 -w0 crt)," "$pki/../admin.conf"
+        sed -i 's/\(image: .*\):v1.*/\1:latest/' "$pki/../manifests/kube-apiserver.yaml"
+        rk kubeconfig user --client-name kubernetes-admin --out new.conf
+        sed -n 's/.*client-certificate-data: //p' new.conf | tr -d '"' | base64 -d | openssl x509 -noout -subject | grep kubeadm:cluster-admins"#;
+    with_stick("ext4", script);
+}
+
+#[test]
 fn the_list_of_backups_has_no_digest_of_an_encrypted_file() {
     let script = r#"ssh-keygen -q -t ed25519 -N '' -f key; rk backup create --to stick --encrypt-to key.pub; rk run --all --yes; cd root/var/lib/rescue-kit
         mkdir -p backups; cp "$stick"/*.age backups; cp "$stick"/*.age runs/*/backup.tar.gz; rk backup list >~/list; [ ! -s ~/list ]"#;

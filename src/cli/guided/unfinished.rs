@@ -74,7 +74,7 @@ fn take_up(context: &Context, name: &str, way: Direction) -> Result<Exit, Failur
     words.extend(options::typed(&given(context.global)));
     let words = context.typed(&words);
     let mut target = context.target()?;
-    rescue::take_layout_of_run(&mut target, name)?;
+    execution::take_layout_of_run(&mut target, name)?;
     let arguments = parse(&words)?;
     let context = Context::new(&arguments.global, &words, true).guided();
     let _lock = target.lock()?;

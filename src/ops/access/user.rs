@@ -5,7 +5,7 @@ use std::path::Path;
 use zeroize::Zeroizing;
 
 use crate::apply::journal::{Body, Issued, RunEnd};
-use crate::node::inventory::Inventory;
+use crate::node::inventory::{CredentialState, Inventory};
 use crate::node::template::kubeconfig::{Credential, NewKubeconfig};
 use crate::node::temporary_access::{Grant, Kind};
 use crate::observe::clients::Login;
@@ -186,7 +186,11 @@ fn groups_of(target: &Target, user: &str, inventory: &Inventory) -> Vec<String> 
         ADMIN => {
             let minor = minor(target);
             let admins = target.profile.admin.iter();
-            let mut certs = admins.filter_map(|id| inventory.credential(id)?.cert());
+            // Whoever had a copied tree can have put any groups into a certificate of his own.
+            let signed = admins
+                .filter_map(|id| inventory.credential(id))
+                .filter(|leaf| leaf.signed.present() == Some(&true));
+            let mut certs = signed.filter_map(CredentialState::cert);
             let own = certs.find(|cert| cert.subject.common_name().as_deref() == Some(ADMIN));
             match (minor, own) {
                 (Some(minor), _) if minor < CLUSTER_ADMINS => MASTERS,
