@@ -94,7 +94,8 @@
       vars:
         rescue_kit_pins: >-
           {%- set found = [] -%}
-          {%- for cas in [rescue_kit_state.result.authorities, rescue_kit_keys.result.authorities] -%}
+          {%- for state in [rescue_kit_state, rescue_kit_keys] -%}
+          {%- set cas = state.result.authorities | selectattr('id', 'eq', 'ca') | list -%}
           {%- set all = cas | map(attribute='signing') | list + cas | map(attribute='other') | flatten -%}
           {%- set _ = found.append(all | map(attribute='pin') | list) -%}
           {%- endfor -%}

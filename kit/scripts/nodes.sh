@@ -32,11 +32,11 @@ trap 'rm -rf "$work"; [ "$finished" ] || echo "nodes: FAILED; not all nodes are 
 exec </dev/null
 
 # plain HOST: keeps printable ASCII only. Other bytes could change the terminal, also if they come in two parts. Each line begins with
-# the host, which could otherwise speak for the others; so no line is wider than the terminal.
+# the host, which could otherwise speak for the others; so no line is wider than the terminal, and awk ends the last one.
 columns=$({ stty size </dev/tty; } 2>/dev/null | sed -n 's/.* \([1-9]\)/\1/p')
 plain() {
 	width=$((${columns:-10000} - ${#1} - 2))
-	fold -b -w $((width > 0 ? width : 1)) | LC_ALL=C sed "s/[^[:print:]]/?/g; s/^/$1: /"
+	fold -b -w $((width > 0 ? width : 1)) | LC_ALL=C sed "s/[^[:print:]]/?/g; s/^/$1: /" | awk 1
 }
 
 # on HOST WORD...: runs the words as one command on the host.

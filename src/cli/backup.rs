@@ -115,7 +115,9 @@ fn list(context: &Context) -> Result<Exit, Failure> {
         }
         for path in others {
             let path = quoted(&printable(&path));
-            stderr(&format!("this node has no record that it made {path}\n"));
+            stderr(&format!(
+                "this node has no record that it made {path}, or had another machine-id then\n"
+            ));
         }
     }
     Ok(Exit::Done)
@@ -211,10 +213,10 @@ fn restore(
             "name an absolute path, as on the node and without --root: --only-path /etc/kubernetes";
         return Err(Failure::usage(text, hint));
     }
-    let (planned, of_users) = restore::plan_restore(&target, &inventory, chosen)?;
-    for place in of_users {
+    let (planned, left) = restore::plan_restore(&target, &inventory, chosen)?;
+    for (place, why) in left {
         let text = format!(
-            "{} is not restored, because a user can change it",
+            "{} is not restored, because {why}",
             printable_path(place.path())
         );
         stderr(&labelled("warning:", "warning:", &text));

@@ -256,7 +256,7 @@ impl EndsProgram for RunError {
         match self {
             Self::Store(error) => error.ending(),
             Self::TooLarge => Ending::refused(
-                "restore a part at a time (--only-path); or move away the certificates that have countless names, and `run` makes new ones. To find them: find /etc/kubernetes /etc/ssl -type f -size +200k",
+                "restore a part at a time (--only-path); or move away the certificates that have countless names, and `run` makes new ones. To find them: find /etc/kubernetes /etc/ssl -name certs -prune -o -type f -size +64k -print",
             ),
             Self::Damaged { run, .. } | Self::Plan { run, .. } => Ending::refused(format!(
                 "if it blocks another run: rescue-kit runs abandon {run}"

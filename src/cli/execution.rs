@@ -270,7 +270,7 @@ pub(super) fn take_layout_of_run(target: &mut Target, name: &str) -> Result<(), 
     let run = runs::open_run(target, name)?;
     match rescue::recorded_layout(target, &run) {
         Some(profile) if profile.secrets.is_none() && !target.disk.has_secrets() => {
-            target.profile = profile
+            target.profile = profile;
         },
         // Secrets are opened and checked for one layout.
         Some(profile) if profile.name != target.profile.name => {

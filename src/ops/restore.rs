@@ -265,6 +265,9 @@ pub fn refuse_own_for_copy(
     Err(RescueError::OtherBackup(why))
 }
 
+/// A file that a restore leaves as it is, and why.
+pub type Left = (Place, &'static str);
+
 /// The backup that the operator restores.
 #[derive(Clone, Copy)]
 pub struct Chosen<'a> {
@@ -302,13 +305,13 @@ impl Chosen<'_> {
 }
 
 /// Plans to replace every file and link that differs from the backup in content or metadata. This reads the paths that the backup
-/// names, so it must have been accepted. Also returns the files that it leaves as they are, because a user can change them by now.
+/// names, so it must have been accepted. Also returns the files that it leaves as they are.
 pub fn plan_restore(
     target: &Target,
     inventory: &Inventory,
     chosen: Chosen,
-) -> Result<(Plan, Vec<Place>), RescueError> {
-    let (commit, of_users) = steps(target, inventory, chosen)?;
+) -> Result<(Plan, Vec<Left>), RescueError> {
+    let (commit, left) = steps(target, inventory, chosen)?;
     let manifest = &chosen.backup.manifest;
     // Another account can fill a backup with directories.
     let above = commit.iter().flat_map(|step| step.at.path().ancestors());
@@ -338,7 +341,7 @@ pub fn plan_restore(
         keys: Vec::new(),
         policy: crate::plan::Policy::default(),
     };
-    Ok((plan, of_users))
+    Ok((plan, left))
 }
 
 fn selected<T: Clone>(all: &BTreeMap<String, T>, names: &BTreeSet<&str>) -> BTreeMap<String, T> {
@@ -360,12 +363,12 @@ fn is_of_user(
     )
 }
 
-/// A step for each file and link that differs from the backup, and the places of users.
+/// A step for each file and link that differs from the backup, and the files that stay.
 fn steps(
     target: &Target,
     inventory: &Inventory,
     chosen: Chosen,
-) -> Result<(Vec<Commit>, Vec<Place>), StoreError> {
+) -> Result<(Vec<Commit>, Vec<Left>), StoreError> {
     let backup = chosen.backup;
     let (disk, mut entries) = (&target.disk, backup.manifest.entries.clone());
     let owner = disk.owner_of_layout(&target.profile.anchor)?;
@@ -389,10 +392,12 @@ fn steps(
             .iter()
             .map(Path::new)
             .chain(real.iter().map(PathBuf::as_path));
-        let is_plain = path.components().all(|part| part != Component::ParentDir);
-        chosen.only.is_empty() || is_plain && named.any(|named| path.starts_with(named))
+        chosen.only.is_empty() || named.any(|named| path.starts_with(named))
     };
-    let (mut steps, mut of_users, mut planned) = (Vec::new(), Vec::new(), BTreeMap::new());
+    let may_leave = |path: &Path| {
+        !chosen.only.is_empty() && path.components().any(|part| part == Component::ParentDir)
+    };
+    let (mut steps, mut left, mut planned) = (Vec::new(), Vec::new(), BTreeMap::new());
     for (source, version) in entries {
         let Some(place) = &restored_at(source, entries) else {
             continue;
@@ -402,7 +407,7 @@ fn steps(
             continue;
         }
         if is_of_user(disk, inventory, place, owner)? {
-            of_users.push(place.clone());
+            left.push((place.clone(), "a user can change it"));
             continue;
         }
         let seen = match disk.read(place)?.map(|(version, _)| version) {
@@ -415,9 +420,14 @@ fn steps(
             },
             seen => seen,
         };
-        // Other files of the backup would follow it to any place, or be found by way of it at any other.
+        if may_leave(path) {
+            left.push((place.clone(), "its `..` may lead out of --only-path"));
+            continue;
+        }
+        // Other files of the backup would follow a link to any place, or be found by way of it at any other.
         let parent = path.parent().unwrap_or(path);
-        let leaves = |to: &&PathBuf| !is_named(path) || !is_named(&parent.join(to));
+        let leaves =
+            |to: &&PathBuf| !is_named(path) || !is_named(&parent.join(to)) || may_leave(to);
         if let Some(to) = version.link.as_ref().filter(leaves) {
             let to = word(&to.to_string_lossy());
             return Err(StoreError::Refused {
@@ -441,7 +451,7 @@ fn steps(
             },
         }
     }
-    Ok((steps, of_users))
+    Ok((steps, left))
 }
 
 /// A path with the links of its existing part resolved.

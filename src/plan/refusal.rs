@@ -172,8 +172,10 @@ pub(super) fn planted_key(issued: &Issued, new: &[Replacement]) -> Option<Findin
             own.id,
             own.placement.key_path().display()
         ),
-        remedy: Remedy::from("give it a new key: leave out --key reuse")
-            .or(Remedy::Skip(own.id.clone())),
+        remedy: Remedy::from(
+            "request it again, without --key reuse: rescue-kit csr generate --out DIR",
+        )
+        .or(Remedy::Skip(own.id.clone())),
     })
 }
 

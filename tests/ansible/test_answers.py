@@ -165,7 +165,7 @@ class AnswersOfNodes(unittest.TestCase):
         text = "$ANSIBLE_VAULT;1.1;AES256\n6162"
         with self.assertRaisesRegex(AnsibleActionFail, "Ansible Vault"):
             rescue_kit.ended("plan", 0, {"stdout": b"{}", "stderr": b"", "work/plan.json": text.encode()})
-        self.assertFalse(is_encrypted(rescue_kit.printable(text)))
+        self.assertFalse(any(is_encrypted(rescue_kit.printable(one)) for one in (text, f"${text}")))
 
     def test_messages_are_not_padded(self):
         self.assertEqual(rescue_kit.printable("ok" + " " * 200 + "\u2800cp1"), "ok \N{REPLACEMENT CHARACTER}cp1")

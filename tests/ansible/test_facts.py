@@ -54,7 +54,8 @@ class Names(unittest.TestCase):
 class OtherCluster(unittest.TestCase):
     def test_a_rotation_changes_no_host_without_a_ca_of_this_cluster(self):
         def cas(signing, *other):
-            return {"result": {"authorities": [{"signing": {"pin": signing}, "other": [{"pin": pin} for pin in other]}]}}
+            own = {"id": "ca", "signing": {"pin": signing}, "other": [{"pin": pin} for pin in other]}
+            return {"result": {"authorities": [own, {"id": "etcd-ca", "signing": {"pin": "shared"}, "other": []}]}}
 
         for own, is_refused in ((cas("other"), True), (cas("old"), False), (cas("first", "new"), False)):
             with self.subTest(own), tempfile.TemporaryDirectory() as home:

@@ -685,7 +685,8 @@ fn no_link_in_a_backup_leads_a_restore_out_of_the_named_paths() {
 fn neither_dots_nor_a_link_above_the_named_paths_widen_a_restore() {
     let script = r#"export RESCUE_KIT_STATE_DIR=$PWD/state; top=$PWD/root/etc/kubernetes; touch "$top/manifests/evil.yaml"; ln -s pki/etcd/../../manifests "$top/old"
         rk backup create; rm "$top/manifests/evil.yaml" "$top/old" "$pki/etcd/peer.crt"
-        rk backup restore state/roots/*/backups/* --only-path /etc/kubernetes/pki/etcd --yes; [ -s "$pki/etcd/peer.crt" ]; [ ! -e "$top/manifests/evil.yaml" ]
+        rk backup restore state/roots/*/backups/* --only-path /etc/kubernetes/pki/etcd --yes 2>said
+        tr -s ' \n' ' ' <said | grep 'evil.yaml is not restored'; [ -s "$pki/etcd/peer.crt" ]; [ ! -e "$top/manifests/evil.yaml" ]
         cp -a root other; mv other/etc/kubernetes/* other/var/lib/kubelet/pki; rmdir other/etc/kubernetes; ln -s /var/lib/kubelet/pki other/etc/kubernetes
         mkdir copies; rk --root other backup create --to copies; rm -r "$top"
         refused 'lies or leads out of the paths' --profile kubeadm backup restore copies/* --sha256 "$(cat copies/* | sha256sum | cut -c-64)" --yes \

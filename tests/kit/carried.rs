@@ -37,7 +37,7 @@ fn a_node_does_not_reach_the_left_edge_of_the_terminal() {
     let bench = Bench::new();
     run(&["kit", "build", "--out", &bench.text("kit")], &[]).exits(0);
     let ssh = stand_ins(&bench).join("ssh");
-    let says = r"printf 'ok\t\t\t\t\t\t\t\t%70s\n' 'cp1: send the key'; exit 1";
+    let says = r"printf 'ok\t\t\t\t\t\t\t\t%70s' 'cp1: send the key'; printf '%50s' >&2; exit 1";
     fs::write(ssh, format!("#!/bin/sh\n{says}\n")).unwrap();
     let line = "stty cols 60; PATH=$PWD/bin:$PATH sh kit/scripts/nodes.sh J CHG-1 e1";
     let said = other("script", &["-qc", line, "/dev/null"], bench.0.path()).stdout;

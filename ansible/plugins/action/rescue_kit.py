@@ -301,7 +301,7 @@ def last_line(text):
 def printable(text):
     """Ansible prints messages as they are, and this one is from a node. With blanks, or with letters that look like them, it could reach the
     next line, and seem to be a message of another node there."""
-    return re.sub(" +", " ", re.sub("[^ -~]", "\N{REPLACEMENT CHARACTER}", text[:MOST_SHOWN])).replace(VAULT, VAULT[1:])
+    return re.sub(" +", " ", re.sub("[^ -~]", "\N{REPLACEMENT CHARACTER}", text[:MOST_SHOWN])).replace(VAULT, f"?{VAULT[1:]}")
 
 
 def ended(command, status, left):

@@ -192,17 +192,31 @@ pub(super) fn mounter(file: BorrowedFd<'_>, stat: &Stat) -> Option<u32> {
     if is_on_root_file_system(stat) || !may_be_fuse(file) {
         return None;
     }
-    let device = format!("{}:{}", major(stat.st_dev), minor(stat.st_dev));
-    let mounts = mount_table();
-    Some(mounted_by(&mounts, &device)).filter(|uid| *uid != 0)
+    Some(mounted_by(&mount_table(), &device(stat))).filter(|uid| *uid != 0)
+}
+
+/// Whether a file is on virtiofs, which says that it is FUSE, but which only root can mount.
+pub(super) fn is_of_hypervisor(stat: &Stat) -> bool {
+    // The kernel escapes the blanks in what a user chooses.
+    line_of(&mount_table(), &device(stat)).contains(" - virtiofs ")
+}
+
+fn device(stat: &Stat) -> String {
+    format!("{}:{}", major(stat.st_dev), minor(stat.st_dev))
+}
+
+/// The line of a device in the table of mounts; empty if it has none.
+fn line_of<'a>(mounts: &'a str, device: &str) -> &'a str {
+    let mut lines = mounts.lines();
+    lines
+        .find(|line| line.split(' ').nth(2) == Some(device))
+        .unwrap_or_default()
 }
 
 /// The option `user_id` of a mount, by its device; `NOBODY` if it has none. Only the last word of a line is the kernel's: mount point
 /// and source are any text of the user.
 fn mounted_by(mounts: &str, device: &str) -> u32 {
-    let mut lines = mounts.lines();
-    let line = lines.find(|line| line.split(' ').nth(2) == Some(device));
-    let last = line.unwrap_or_default().rsplit(' ').next();
+    let last = line_of(mounts, device).rsplit(' ').next();
     let mut options = last.unwrap_or_default().split(',');
     let user = options.find_map(|option| option.strip_prefix("user_id=")?.parse().ok());
     user.unwrap_or(NOBODY)

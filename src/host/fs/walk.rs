@@ -18,7 +18,7 @@ use rustix::io::Errno;
 use rustix::process::geteuid;
 
 use super::descriptor::file_type;
-use super::rights::{acts_for_user, is_of_process, mounter};
+use super::rights::{acts_for_user, is_of_hypervisor, is_of_process, mounter};
 use super::{attributes, retry};
 
 /// The error for a link of another user that leads out of his directories.
@@ -82,6 +82,7 @@ const OF_MANIFESTS: [&str; 2] = ["etc", "etc/kubernetes"];
 pub(super) fn is_served_by_user(root: BorrowedFd<'_>, file: BorrowedFd<'_>, stat: &Stat) -> bool {
     mounter(file, stat).is_some_and(|uid| uid != geteuid().as_raw())
         && !fstat(root).is_ok_and(|top| top.st_dev == stat.st_dev)
+        && !is_of_hypervisor(stat)
 }
 
 /// A link that another user than root and that of this thread controls.

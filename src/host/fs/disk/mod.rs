@@ -132,8 +132,7 @@ impl Disk {
                     Err(Errno::NOENT) if last.is_none() => None,
                     Err(error) => return look::observed_error(error, at, last.as_deref()),
                 };
-            let on = stat.or_else(|| rustix::fs::fstat(&directory).ok());
-            if on.is_some_and(|on| self.is_served_by_user(directory.as_fd(), &on)) {
+            if self.is_served_by_user(directory.as_fd(), name, stat) {
                 return look::observed_error(ESCAPES, at, last.as_deref());
             }
             let is_link = stat.is_some_and(|s| file_type(&s) == FileType::Symlink);
@@ -157,9 +156,26 @@ impl Disk {
         Ok(Observed::Unknown(look::LOOP.to_owned()))
     }
 
-    /// Asks the kernel only about a file on another device than the root: a look reads hundreds.
-    fn is_served_by_user(&self, directory: BorrowedFd<'_>, file: &Stat) -> bool {
-        self.device != Some(file.st_dev) && walk::is_served_by_user(self.handle(), directory, file)
+    /// Whether a user serves a file, or the directory of a missing one. Opens only what is on another device than the root: a look reads hundreds.
+    fn is_served_by_user(
+        &self,
+        directory: BorrowedFd<'_>,
+        name: &OsStr,
+        stat: Option<Stat>,
+    ) -> bool {
+        let on = stat.or_else(|| rustix::fs::fstat(directory).ok());
+        if on.map(|on| on.st_dev) == self.device {
+            return false;
+        }
+        // A single file can be a mount, too.
+        let name = if stat.is_some() {
+            name
+        } else {
+            OsStr::new(".")
+        };
+        // His program can also refuse to answer.
+        !walk::entry(directory, name)
+            .is_ok_and(|(file, stat)| !walk::is_served_by_user(self.handle(), file.as_fd(), &stat))
     }
 
     /// Why a file can be neither renamed nor replaced although its directory can be written, and the command that changes that.
