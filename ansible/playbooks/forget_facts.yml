@@ -45,6 +45,25 @@
       run_once: true
       tags: always
 
+    # An inventory can read the name that a worker chose as a number or a date, and one task signs for all workers by their names.
+    - name: Require that each worker has a name of its own
+      ansible.builtin.assert:
+        that: rescue_kit_misnamed | length == 0
+        fail_msg: >-
+          the rescue_kit_node of {{ rescue_kit_misnamed | join(', ') }} is that of another worker, or no text; in hosts.ini, write
+          rescue_kit_node='"NAME"'
+        quiet: true
+      vars:
+        rescue_kit_misnamed: >-
+          {%- set taken, found = {}, [] -%}
+          {%- for host in groups.workers | default([]) if host in ansible_play_hosts_all and host not in groups.given_up | default([]) -%}
+          {%- set name = hostvars[host].rescue_kit_node | default(host) -%}
+          {%- set _ = found.append(host) if name is not string or name in taken else taken.update({name: host}) -%}
+          {%- endfor -%}
+          {{ found }}
+      run_once: true
+      tags: always
+
     # It has the new keys of a rotation.
     - name: Require that the signer is a control plane
       ansible.builtin.assert:

@@ -137,10 +137,10 @@
         that:
           # Any tenant can keep his copy of the CAs from being updated, and any worker can keep a request waiting. The next phase names them.
           - not rescue_kit_left.result.changed | default(false) or rescue_kit_left.result.plan is defined and rescue_kit_steps | length == 0
-          - rescue_kit_phase != 'drop' or not rescue_kit_is_worker or rescue_kit_of_former_ca | length == 0
+          - rescue_kit_phase != 'drop' or not rescue_kit_is_worker or (rescue_kit_of_former_ca + rescue_kit_of_dropped_cas) | length == 0
         fail_msg: >-
           this node has not finished the phase `{{ rescue_kit_before[rescue_kit_phase] }}`: repeat that first. A worker's kubelet-serving
-          is signed only by hand: csr sign --allow-name
+          and the certificates of its etcd are signed only by hand: csr sign --allow-name
         quiet: true
       vars:
         rescue_kit_steps: >-

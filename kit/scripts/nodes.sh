@@ -32,11 +32,12 @@ trap 'rm -rf "$work"; [ "$finished" ] || echo "nodes: FAILED; not all nodes are 
 exec </dev/null
 
 # plain HOST: keeps printable ASCII only. Other bytes could change the terminal, also if they come in two parts. Each line begins with
-# the host, which could otherwise speak for the others; so no line is wider than the terminal, and awk ends the last one.
-columns=$({ stty size </dev/tty; } 2>/dev/null | sed -n 's/.* \([1-9]\)/\1/p')
+# the host, which could otherwise speak for the others; so no line is wider than the terminal, and awk writes each one whole. A serial
+# console says that it has 0 columns.
+columns=$({ stty size </dev/tty; } 2>/dev/null | sed 's/.* //; s/^0$/80/')
 plain() {
 	width=$((${columns:-10000} - ${#1} - 2))
-	fold -b -w $((width > 0 ? width : 1)) | LC_ALL=C sed "s/[^[:print:]]/?/g; s/^/$1: /" | awk 1
+	fold -b -w $((width > 0 ? width : 1)) | LC_ALL=C sed "s/[^[:print:]]/?/g; s/^/$1: /" | awk '{ print; fflush() }'
 }
 
 # on HOST WORD...: runs the words as one command on the host.
@@ -86,6 +87,7 @@ fetch_audits() {
 			run=${audit%/*} && run=${run##*/}
 			# The node chooses the name, and other programs could take it for an option.
 			case $run in '' | -* | *[!A-Za-z0-9-]*) continue ;; esac
+			[ ${#run} -le 40 ] || continue
 			(ulimit -f "$most_blocks" && on "$1" cat "$audit" </dev/null >"$work/audit") || {
 				echo "nodes: cannot copy the audit of $run from $1, or it is larger than 8 MiB" >&2
 				exit 1

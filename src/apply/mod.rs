@@ -731,8 +731,10 @@ fn allowed_by_both(planned: &Meta, now: &Meta) -> Meta {
     }
     if planned.attributes.get(ACL) != now.attributes.get(ACL) {
         meta.attributes.remove(ACL);
-        if (planned.uid, planned.gid) == (now.uid, now.gid) {
-            // Only the owner or root can have changed it.
+        if !now.acl_entries().is_subset(&planned.acl_entries()) {
+            // The file may have been exchanged, and a new entry can both let somebody in and lock somebody out.
+            meta.mode &= !0o077;
+        } else if (planned.uid, planned.gid) == (now.uid, now.gid) {
             let acl = now.attributes.get(ACL).cloned();
             meta.attributes.extend(acl.map(|acl| (ACL.to_owned(), acl)));
         } else {

@@ -335,6 +335,9 @@ impl EndsProgram for RescueError {
             },
             Self::Failed { source, .. } => rolled_back(Some(source)),
             Self::Unproved { .. } => rolled_back(None),
+            Self::ChangedCopy { run, .. } => Ending::refused(format!(
+                "undo the run: rescue-kit rollback {run} --overwrite; or keep the files as they are, and begin again after: rescue-kit runs abandon {run}"
+            )),
             Self::Foreign { run, .. } => Ending::refused(format!(
                 "to restore them too, and keep copies of what is there now: rescue-kit rollback {run} --overwrite"
             )),

@@ -278,6 +278,12 @@ pub(super) fn take_layout_of_run(target: &mut Target, name: &str) -> Result<(), 
         },
         _ => {},
     }
+    if target.disk.has_secrets() && rescue::has_moved(target, &run)? {
+        let text =
+            format!("these Secrets have another tenant or namespace than the run {name} saw");
+        let hint = "do not apply them; export the Secrets again, into a new directory";
+        return Err(Failure::new(Exit::Refused, text, hint));
+    }
     Ok(())
 }
 

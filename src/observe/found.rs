@@ -28,6 +28,9 @@ const MOST_CERTS: usize = 50;
 /// How much of a user's files is reported, by [`weight`]. Ansible and `inspect --from` refuse results of several megabytes.
 const MOST_REPORTED: usize = 96 << 10;
 
+/// The same for a service such as etcd, which may have the certificates of hundreds of nodes beside its own.
+const MOST_OF_SERVICE: usize = 1 << 20;
+
 /// What may still be searched below a directory.
 struct Bounds {
     left: usize,
@@ -37,6 +40,7 @@ struct Bounds {
     bytes: u64,
     /// A user can put a link to any file here, so files are read with the user's rights, and what cannot be read is left out.
     is_of_user: bool,
+    is_of_root: bool,
     /// The owner of the layout, who counts as root.
     root: u32,
 }
@@ -49,17 +53,43 @@ impl Bounds {
             reported: MOST_REPORTED,
             bytes: MOST_BYTES,
             is_of_user: true,
+            is_of_root: false,
             root,
         }
     }
 
-    /// The bounds for a file or directory of a user among those of root.
+    /// The bounds for the files of root or of a service.
+    fn of_system(rights: Rights, root: u32) -> Self {
+        let is_of_root = rights == Rights::Own;
+        Self {
+            left: usize::MAX,
+            certs: usize::MAX,
+            reported: if is_of_root {
+                usize::MAX
+            } else {
+                MOST_OF_SERVICE
+            },
+            bytes: u64::MAX,
+            is_of_user: false,
+            is_of_root,
+            root,
+        }
+    }
+
+    /// The bounds for a file or directory of another account among those of root.
     fn narrowed(
         &self,
         rights: impl FnOnce(u32) -> Result<Rights, StoreError>,
     ) -> Result<Option<Self>, StoreError> {
-        let begins = !self.is_of_user && rights(self.root)?.are_of_user();
-        Ok(begins.then(|| Self::of_user(self.root)))
+        if self.is_of_user {
+            return Ok(None);
+        }
+        let rights = rights(self.root)?;
+        if rights.are_of_user() {
+            return Ok(Some(Self::of_user(self.root)));
+        }
+        let begins = self.is_of_root && rights != Rights::Own;
+        Ok(begins.then(|| Self::of_system(rights, self.root)))
     }
 }
 
@@ -75,19 +105,11 @@ pub(super) fn search(
     for pattern in &profile.search {
         for dir in reader.expand(pattern)? {
             let rights = reader.rights_at(&dir, root)?;
-            // A service such as etcd may have the certificates of hundreds of nodes beside its own.
             let is_of_layout = || owned.iter().any(|path| path.starts_with(&dir));
             let mut bounds = if rights.are_of_user() || rights != Rights::Own && !is_of_layout() {
                 Bounds::of_user(root)
             } else {
-                Bounds {
-                    left: usize::MAX,
-                    certs: usize::MAX,
-                    reported: usize::MAX,
-                    bytes: u64::MAX,
-                    is_of_user: false,
-                    root,
-                }
+                Bounds::of_system(rights, root)
             };
             search_below(reader, (&dir, DEPTH), &owned, &mut bounds, &mut found)?;
         }

@@ -573,7 +573,10 @@ fn share_names(
         let (known, own) = (&mut known[before], &mut rest[0]);
         own.shares = Some(known.id.clone());
         let key_file = |one: &CredentialState| reader.real(one.placement.key_path(), owner);
-        own.has_other_key = key_file(own)? != key_file(known)?;
+        // A link to a lost key has no real path.
+        let may_lead_there =
+            known.key == Observed::Absent && matches!(own.key, Observed::Unknown(_));
+        own.has_other_key = !may_lead_there && key_file(own)? != key_file(known)?;
         own.signer.clone_from(&known.signer);
         union(&mut known.wanted, &own.wanted);
         union(&mut known.advised, &own.advised);
@@ -634,7 +637,7 @@ fn credentials(
                     Ok(bytes.present().is_some_and(|bytes| bytes.is_empty()))
                 };
                 if !(rule.exported && is_empty(&cert)? && is_empty(&key)?) {
-                    state.chain = reader.certs(&cert)?;
+                    state.chain = reader.leaf(&cert)?;
                     state.key = reader.key(&key)?;
                 }
                 state.placement = Placement::Pair { cert, key };
@@ -642,7 +645,7 @@ fn credentials(
             CredentialAt::Pem { pem, link } => {
                 let path = path(source::first(pem, profile, facts));
                 reader.entry(&path)?;
-                state.chain = reader.certs(&path)?;
+                state.chain = reader.leaf(&path)?;
                 state.key = reader.key(&path)?;
                 let beside = path.parent().unwrap_or_else(|| Path::new("/"));
                 state.taken = reader
@@ -758,7 +761,7 @@ fn read_kubeconfig(
                 state.chain = Observed::Unknown(OF_OTHERS.to_owned());
                 return Ok(());
             }
-            state.chain = reader.certs(&cert)?;
+            state.chain = reader.leaf(&cert)?;
             state.key = reader.key(&key)?;
             state.placement = Placement::Referenced {
                 kubeconfig: at,

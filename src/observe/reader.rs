@@ -165,6 +165,11 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn certs(&self, path: &Path) -> Result<Observed<Vec<Cert>>, StoreError> {
+        Ok(flatten(self.bytes(path)?, parsed_certs))
+    }
+
+    /// As [`Reader::certs`], for the file of a leaf. That of a CA can be a large bundle.
+    pub(super) fn leaf(&self, path: &Path) -> Result<Observed<Vec<Cert>>, StoreError> {
         let text = self.bytes(path)?;
         // Ansible and `inspect --from` refuse results of several megabytes, and these list every name.
         let is_of_other = |(uid, _)| ![0, rustix::process::geteuid().as_raw()].contains(&uid);

@@ -124,7 +124,14 @@ pub fn write_etcd(
     let encrypted = to.filter(|to| to.readers.is_some());
     let readers = encrypted.and_then(|to| to.readers);
     let (to, room) = if let Some(to) = encrypted {
-        (to.open()?, u64::MAX)
+        let to = to.open()?;
+        // A disk of the node can be that of etcd or of the state directory.
+        let is_own = !matches!(to.medium(), Some(Medium::Share | Medium::Stick));
+        let free = is_own.then(|| to.free_bytes()).transpose()?;
+        (
+            to,
+            free.map_or(u64::MAX, |free| free - HEADROOM.min(free / 2)),
+        )
     } else {
         let own = own_directory(target);
         let directory = target.state.run_dir(&own, true)?;
@@ -238,7 +245,10 @@ fn pack(target: &Target, files: &[PathBuf], to: &mut dyn Write) -> Result<(), Co
         // etcd deletes old files of its log at any time.
         if let Some(file) = open(target, path)? {
             let mut header = tar::Header::new_gnu();
-            header.set_metadata(&file.metadata()?);
+            let meta = file.metadata()?;
+            header.set_metadata(&meta);
+            // Root unpacks it, and a file system of etcd's account can show a set-user-ID program of root's.
+            header.set_mode(meta.mode() & 0o777);
             append(&mut archive, header, path, file)?;
         }
     }

@@ -40,6 +40,9 @@ pub enum RescueError {
     /// A step failed, and the run was rolled back.
     #[error("the run {run} failed and was rolled back")]
     Failed { run: String, source: ApplyError },
+    /// `resume` would report a file of a copied tree as renewed that no longer is.
+    #[error("{} changed since the unfinished run {run} wrote there", list(.places))]
+    ChangedCopy { run: String, places: Vec<Place> },
     /// A rollback would overwrite files that another process changed after the run.
     #[error("{} changed after the run {run}", list(.places))]
     Foreign { run: String, places: Vec<Place> },

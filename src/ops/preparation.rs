@@ -19,8 +19,8 @@ use crate::ops::run_options::RunOptions;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
 use crate::pki::name::quoted_path;
-use crate::plan::Plan;
 use crate::plan::step::{Commit, MetaPlan, Source};
+use crate::plan::{Plan, Purpose};
 
 /// The space for journal, reports and audit, in bytes, in addition to the backup.
 const HEADROOM: u64 = 8 << 20;
@@ -152,8 +152,11 @@ pub(super) fn preflight(
         }
     }
     let restored = restored_bytes(plan, archive);
-    for parent in parents.into_iter().filter(|_| restored > 0) {
-        if let Some(text) = lacks_room(&target.disk, parent, restored)? {
+    let former = commits.iter().filter_map(|step| step.expect.present());
+    let former: u64 = former.map(|version| version.size).sum();
+    let is_restore = matches!(plan.purpose, Purpose::Restore(_));
+    for parent in parents.into_iter().filter(|_| is_restore) {
+        if let Some(text) = lacks_room(&target.disk, parent, restored + former)? {
             refusals.push(refuse(
                 parent,
                 text,
@@ -162,10 +165,8 @@ pub(super) fn preflight(
             break;
         }
     }
-    let former = commits.iter().filter_map(|step| step.expect.present());
-    let former: u64 = former.map(|version| version.size).sum();
-    // Restored files are staged first, perhaps on the same disk.
-    let needed = 2 * (backup + restored) + former + HEADROOM;
+    // Restored files are staged first, and a rollback writes the former ones again, perhaps on the same disk.
+    let needed = 2 * (backup + restored + former) + HEADROOM;
     if let Some(text) = lacks_room(&target.state, state_dir, needed)? {
         refusals.push(refuse(
             state_dir,

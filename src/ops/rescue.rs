@@ -385,6 +385,7 @@ fn resume(target: &Target, name: &str, options: &RunOptions) -> Result<Done, Res
         // anybody: it could name a private key of this host.
         return Err(RescueError::NoRun("resume"));
     }
+    refuse_changed_copy(target, &run, name)?;
     let inventory = target.observe(false, Depth::Running)?;
     list_steps_again(&mut run, target, &inventory);
     run.append(resume_record(Direction::Forward, options))?;
@@ -442,6 +443,7 @@ pub fn affected_places(
     let open = journal::pending(run.records()).map(|(step, _)| step);
     let placed = |id| open == Some(id) || journal::is_placed(run.records(), id);
     if way == Direction::Forward {
+        refuse_changed_copy(target, &run, name)?;
         let left = commits.filter(|commit| !journal::is_placed(run.records(), commit.id));
         return Ok(left.map(|commit| commit.at.clone()).collect());
     }
@@ -521,6 +523,19 @@ fn refuse_irreversible(target: &Target, run: &Run, name: &str) -> Result<(), Res
         });
     }
     Ok(())
+}
+
+/// Whoever had a copy meanwhile can have put the former files back. On a running node, its components change some.
+fn refuse_changed_copy(target: &Target, run: &Run, name: &str) -> Result<(), RescueError> {
+    if target.disk.is_live() || target.disk.is_in_cluster() {
+        return Ok(());
+    }
+    let places = apply::foreign_changes(run, &target.disk)?;
+    if places.is_empty() {
+        return Ok(());
+    }
+    let run = name.to_owned();
+    Err(RescueError::ChangedCopy { run, places })
 }
 
 fn refuse_lost_undo(run: &Run, name: &str) -> Result<(), RescueError> {
@@ -922,8 +937,7 @@ fn verify_node(
         run_dir::VERIFICATION,
         run_dir::json(&verification).as_bytes(),
     )?;
-    let before = run.dir.read(run_dir::BEFORE)?;
-    let before = before.and_then(|bytes| serde_json::from_slice::<Inventory>(&bytes).ok());
+    let before = before(run)?;
     let diff = before.as_ref().map(|before| diff::between(before, &after));
     let diff = diff.unwrap_or_default();
     Ok(Seen {
@@ -932,6 +946,21 @@ fn verify_node(
         verification,
         diff,
     })
+}
+
+/// The node as a run saw it; `None` if that record is lost.
+fn before(run: &Run) -> Result<Option<Inventory>, StoreError> {
+    let json = run.dir.read(run_dir::BEFORE)?;
+    Ok(json.and_then(|json| serde_json::from_slice(&json).ok()))
+}
+
+/// Whether Secrets have another tenant or namespace than a run saw.
+pub fn has_moved(target: &Target, run: &Run) -> Result<bool, StoreError> {
+    let place = |seen: &Inventory| {
+        ["fact:tenant", "fact:namespace"].map(|name| Some(seen.facts.first(name)?.value.clone()))
+    };
+    let now = place(&target.observe(false, Depth::Files)?);
+    Ok(before(run)?.is_some_and(|then| place(&then) != now))
 }
 
 /// The profile with which a run began, unless a copied tree could have written it. The node's files add to a profile, and may have changed.

@@ -311,16 +311,44 @@ pub fn plan_restore(
     inventory: &Inventory,
     chosen: Chosen,
 ) -> Result<(Plan, Vec<Left>), RescueError> {
-    let (commit, left) = steps(target, inventory, chosen)?;
+    // The operator can name a file by a link that the node has, but the links of the backup lead nowhere else.
+    let owner = target.disk.owner_of_layout(&target.profile.anchor)?;
+    let mut named = Vec::new();
+    for path in chosen.only.iter().map(PathBuf::from) {
+        named.extend([resolved(&target.disk, &path, owner)?, path]);
+    }
+    let (commit, left) = steps(target, inventory, (chosen, &named), owner)?;
     let manifest = &chosen.backup.manifest;
     // Another account can fill a backup with directories.
     let above = commit.iter().flat_map(|step| step.at.path().ancestors());
     let above: BTreeSet<&str> = above.filter_map(Path::to_str).collect();
-    let (directories, owners, attributes) = (
-        selected(&manifest.directories, &above),
-        selected(&manifest.owners, &above),
-        selected(&manifest.attributes, &above),
-    );
+    let mut directories = selected(&manifest.directories, &above);
+    // Whoever can write to a directory above the named paths can add other files, such as manifests.
+    let (inside, outside): (BTreeSet<&str>, BTreeSet<&str>) = above
+        .iter()
+        .partition(|path| is_within(&named, Path::new(path)));
+    for path in outside {
+        let Some(mode) = directories.get_mut(path) else {
+            continue;
+        };
+        *mode &= 0o755;
+        let is_for_others = manifest.attributes.contains_key(path)
+            || manifest
+                .owners
+                .get(path)
+                .is_some_and(|owner| *owner != (0, 0));
+        if *mode & 0o001 == 0 && is_for_others && target.disk.real_path(Path::new(path))?.is_none()
+        {
+            let why = "is missing, and as root's it would lock its former users out; name it with --only-path".to_owned();
+            return Err(StoreError::Refused {
+                path: path.into(),
+                why,
+            }
+            .into());
+        }
+    }
+    let owners = selected(&manifest.owners, &inside);
+    let attributes = selected(&manifest.attributes, &inside);
     let plan = Plan {
         format: FORMAT,
         purpose: Purpose::Restore(chosen.path.to_owned()),
@@ -342,6 +370,11 @@ pub fn plan_restore(
         policy: crate::plan::Policy::default(),
     };
     Ok((plan, left))
+}
+
+/// Whether a restore that is limited to these paths includes another one.
+fn is_within(named: &[PathBuf], path: &Path) -> bool {
+    named.is_empty() || named.iter().any(|named| path.starts_with(named))
 }
 
 fn selected<T: Clone>(all: &BTreeMap<String, T>, names: &BTreeSet<&str>) -> BTreeMap<String, T> {
@@ -367,11 +400,11 @@ fn is_of_user(
 fn steps(
     target: &Target,
     inventory: &Inventory,
-    chosen: Chosen,
+    (chosen, named): (Chosen, &[PathBuf]),
+    owner: u32,
 ) -> Result<(Vec<Commit>, Vec<Left>), StoreError> {
     let backup = chosen.backup;
     let (disk, mut entries) = (&target.disk, backup.manifest.entries.clone());
-    let owner = disk.owner_of_layout(&target.profile.anchor)?;
     let then = backup
         .manifest
         .owners
@@ -380,20 +413,7 @@ fn steps(
     // Earlier backups have the links of other accounts, whose targets can be any place by now.
     entries.retain(|_, version| version.link.is_none() || trusted.contains(&version.meta.uid));
     let entries = &entries;
-    // The operator can name a file by a link that the node has, but the links of the backup lead nowhere else.
-    let real = chosen
-        .only
-        .iter()
-        .map(|path| resolved(disk, Path::new(path), owner));
-    let real = real.collect::<Result<Vec<_>, _>>()?;
-    let is_named = |path: &Path| {
-        let mut named = chosen
-            .only
-            .iter()
-            .map(Path::new)
-            .chain(real.iter().map(PathBuf::as_path));
-        chosen.only.is_empty() || named.any(|named| path.starts_with(named))
-    };
+    let is_named = |path: &Path| is_within(named, path);
     let may_leave = |path: &Path| {
         !chosen.only.is_empty() && path.components().any(|part| part == Component::ParentDir)
     };
@@ -421,7 +441,10 @@ fn steps(
             seen => seen,
         };
         if may_leave(path) {
-            left.push((place.clone(), "its `..` may lead out of --only-path"));
+            left.push((
+                place.clone(),
+                "its `..` may lead out of --only-path; a plain path of the same file still counts",
+            ));
             continue;
         }
         // Other files of the backup would follow a link to any place, or be found by way of it at any other.
@@ -433,7 +456,7 @@ fn steps(
             return Err(StoreError::Refused {
                 path: path.to_path_buf(),
                 why: format!(
-                    "would become a link to {to}, which has `..`, or lies or leads out of the paths of --only-path"
+                    "would become a link to {to}, which has `..`, or lies or leads out of the paths of --only-path; name both the link and its target"
                 ),
             });
         }

@@ -22,6 +22,16 @@ EXPORT = """
     - debug: {msg: "unchecked: {{ rescue_kit_unchecked_cas | join(' ') }}."}
     - debug: {msg: "signer {{ rescue_kit_first }}, ca of {{ rescue_kit_cas['ca.crt'] }}, etcd-ca of {{ rescue_kit_cas['etcd-ca.crt'] }}"}
 """
+FORMER = """
+- hosts: all
+  gather_facts: false
+  vars:
+    ca: {id: ca, external: false, signing: {pin: new, leaves: [kubelet-client]}, other: []}
+    etcd: {id: etcd-ca, external: false, signing: {pin: "{{ inventory_hostname }}", leaves: [etcd-peer]}, other: [{pin: e1, leaves: []}]}
+  tasks:
+    - set_fact: {rescue_kit_state: {result: {authorities: ["{{ ca }}", "{{ etcd }}"]}}}
+    - debug: {msg: "{{ inventory_hostname }} lags with: {{ rescue_kit_of_dropped_cas | join(' ') }}."}
+"""
 ONLY_ETCD = """
 - hosts: e1
   gather_facts: false
@@ -40,6 +50,8 @@ class Names(unittest.TestCase):
             ("cp1", "is in control_planes and in workers"),
             ("localhost", "give localhost another name"),
             ("cp1.yml", "give cp1.yml another name"),
+            ("w1 rescue_kit_node=0x65", "the rescue_kit_node of w1 is"),
+            ("w1\nw2 rescue_kit_node=w1", "the rescue_kit_node of w2 is"),
             ("w1 rescue_kit_signer=w1", "rescue_kit_signer must be in control_planes"),
         ):
             with self.subTest(name), tempfile.TemporaryDirectory() as home:
@@ -78,6 +90,7 @@ class EtcdMachines(unittest.TestCase):
             shutil.copytree(COLLECTION, f"{home}/ansible_collections/rescue_kit/node")
             pathlib.Path(home, "hosts.ini").write_text(self.HOSTS)
             pathlib.Path(home, "ansible_collections/rescue_kit/node/playbooks/export.yml").write_text(EXPORT)
+            pathlib.Path(home, "ansible_collections/rescue_kit/node/playbooks/former.yml").write_text(FORMER)
             pathlib.Path(home, "ansible_collections/rescue_kit/node/playbooks/only_etcd.yml").write_text(ONLY_ETCD)
             settings = {"ANSIBLE_COLLECTIONS_PATH": home, "HOME": home, "LC_ALL": "C.UTF-8", "PATH": os.environ["PATH"]}
             words = ["ansible-playbook", "-i", "hosts.ini", *words]
@@ -87,6 +100,11 @@ class EtcdMachines(unittest.TestCase):
         said = self.play("rescue_kit.node.rotate", "-e", "rescue_kit_rotate=ca rescue_kit_phase=begin")
         self.assertIn("the hosts in etcd_only would get all new keys", said)
         self.assertNotIn("Look at the CAs", said)
+
+    def test_a_certificate_of_etcds_former_ca_counts_before_drop(self):
+        said = self.play("rescue_kit.node.former")
+        self.assertIn("e1 lags with: etcd-peer.", said)
+        self.assertIn("cp1 lags with: .", said)
 
     def test_one_neither_signs_nor_chooses_the_ca_of_the_cluster(self):
         self.assertIn("signer cp1, ca of cp1, etcd-ca of cp1", self.play("rescue_kit.node.export"))

@@ -695,6 +695,39 @@ fn neither_dots_nor_a_link_above_the_named_paths_widen_a_restore() {
 }
 
 #[test]
+fn a_directory_above_the_named_paths_becomes_roots() {
+    let script = r#"top=root/etc/kubernetes; mkdir copies; chmod 1777 $top; chmod 750 "$pki/etcd"; chown 998 $top "$pki/etcd"; rk backup create --to copies; rm -r $top
+        rk --profile kubeadm backup restore copies/* --only-path /etc/kubernetes/pki --sha256 "$(cat copies/* | sha256sum | cut -c-64)" --yes
+        [ "$(stat --format '%a %u' $top "$pki/etcd" | xargs)" = '755 0 750 998' ]
+        rm -r "$pki/etcd"; refused 'would lock its former users out' backup restore copies/* --only-path /etc/kubernetes/pki/etcd/ca.crt --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_restore_leaves_room_for_its_rollback() {
+    let script = r#"cp -a root stick; mkdir disk copies; mount --bind stick disk; export RESCUE_KIT_ROOT=$PWD/disk/root; own=$RESCUE_KIT_ROOT/etc/kubernetes/pki/etcd
+        touch "$own"/a "$own"/b "$own"/c "$own"/d; rk backup create --to copies; truncate --size 15M "$own"/?; chown 998 "$own"/?
+        refused 'MiB free' backup restore copies/* --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_copy_whose_former_files_are_back_is_not_resumed() {
+    let script = r#"export RESCUE_KIT_STATE_DIR=$PWD/state; cp "$pki"/apiserver.* .; rk run --all --yes; sed -i '$d' state/roots/*/runs/*/journal.jsonl
+        cp apiserver.* "$pki"; refused 'apiserver.*rollback.*--overwrite' resume --yes; refused 'abandon' resume --check
+        cp -a root kept; cp -a state kept-state; rk rollback --overwrite --yes; rm -r root state; mv kept root; mv kept-state state
+        rk runs abandon "$(ls state/roots/*/runs)" --yes; rk run --all --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_key_gets_no_entry_of_an_acl_that_its_plan_did_not_see() {
+    let script = r#"acl "$pki/apiserver.key" access 4 997; chmod 640 "$pki/apiserver.key"; after_plan 'acl "$pki/apiserver.key" access 4 998' run --all --only apiserver
+        [ "$(ls -l "$pki/apiserver.key" | cut -c-11)" = '-rw------- ' ]"#;
+    with_stick("ext4", &format!("{ACL}{script}"));
+}
+
+#[test]
 fn the_list_of_backups_has_no_digest_of_the_disk_that_was_at_this_path_before() {
     let script = r#"export RESCUE_KIT_STATE_DIR=$PWD/state; rk run --all --yes; rk backup create; [ "$(rk backup list | wc -l)" = 2 ]
         openssl rand -hex 16 >root/etc/machine-id; rk backup list >list; [ ! -s list ]"#;
@@ -705,6 +738,7 @@ fn the_list_of_backups_has_no_digest_of_the_disk_that_was_at_this_path_before() 
 fn exported_secrets_are_rolled_back_only_as_what_they_were() {
     let script = r#"export RESCUE_KIT_STATE_DIR=$PWD/state RESCUE_KIT_ROOT=$PWD/export; mkdir export; cp "$TENANT" export; rk run --yes
         mkdir -p export/var/lib/rancher/k3s/server/tls; refused 'the run had the layout cluster-api' rollback --yes; rm -r export/var
+        sed -i 's,namespace: .*,&x,' export/secrets.yaml; refused 'another tenant or namespace' rollback --yes
         sed -i 's,cluster.x-k8s.io/cluster-name: .*,&x,' export/secrets.yaml; refused 'has not only the Secrets of one tenant' rollback --yes --profile cluster-api"#;
     let tenant = concat!(
         env!("CARGO_MANIFEST_DIR"),
@@ -715,7 +749,8 @@ fn exported_secrets_are_rolled_back_only_as_what_they_were() {
 
 #[test]
 fn a_forged_administrator_in_a_copied_tree_chooses_no_groups() {
-    let script = r#"openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out crt -subj /O=chosen/CN=kubernetes-admin
+    let script = r#"openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out crt -subj /O=chosen/CN=kubernetes-admin \
+            -CA "$pki/etcd/ca.crt" -CAkey "$pki/etcd/ca.key" -addext basicConstraints=CA:FALSE; cat "$pki/etcd/ca.crt" >>"$pki/ca.crt"
         sed -i "s,client-certificate-data:.*,client-certificate-data: $(base64 -w0 crt)," "$pki/../admin.conf"
         sed -i 's/\(image: .*\):v1.*/\1:latest/' "$pki/../manifests/kube-apiserver.yaml"
         rk kubeconfig user --client-name kubernetes-admin --out new.conf
@@ -762,7 +797,7 @@ fn a_run_whose_new_ca_is_exchanged_is_no_success() {
 fn a_certificate_that_two_keys_share_is_refused_before_the_run() {
     let script = r#"cd "$pki/etcd"; echo x >server.crt; ln -sf server.crt peer.crt; why='shares its certificate with etcd-[a-z]*, but not the file of its key'
         refused "$why" run --yes; cp server.key peer.key; refused "$why" run --yes; [ "$(cat server.crt)" = x ]
-        ln -sf server.key peer.key; rk run --yes; rk verify"#;
+        ln -sf server.key peer.key; rk run --yes; rm server.key; rk run --yes; rk verify"#;
     with_stick("ext4", script);
 }
 
@@ -831,7 +866,19 @@ fn a_key_that_an_account_may_have_exchanged_is_not_copied_for_an_answer() {
 fn a_large_certificate_file_of_an_account_is_not_listed() {
     let script = r#"own=$pki/etcd/healthcheck-client.crt; for _ in $(seq 8); do cat "$own" "$own" >twice; cp twice "$own"; done
         said() { rk inspect | tr -s ' \n' ' '; }; if said | grep '128 KiB'; then exit 1; fi
-        chown 998 "$own"; said | grep 'has more than 128 KiB, and is not root'"#;
+        chown 998 "$own"; said | grep 'has more than 128 KiB, and is not root'
+        for _ in $(seq 400); do cat "$pki/front-proxy-ca.crt"; done >>"$pki/etcd/ca.crt"; chown 998 "$pki/etcd/ca.crt"; rk run --yes
+        long=$(printf %0200d 0); mkdir "$pki/etcd/$long"; for name in $(seq 3000); do echo x >"$pki/etcd/$long/$long$name.crt"; done
+        size() { rk inspect --output json | wc -c; }; of_root=$(size); chown 998 "$pki/etcd"; [ $((3 * $(size))) -lt "$of_root" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_copy_of_etcds_files_has_no_set_id_bits_and_leaves_room_on_a_disk_of_the_node() {
+    let script = r#"db=root/var/lib/etcd/member/db; mkdir -p "${db%/*}" small; touch $db; chmod 6755 $db; ssh-keygen -q -t ed25519 -N '' -f key
+        mount -t tmpfs -o size=2m,mode=700 small small; set -- backup create --backup-etcd --to small --encrypt-to key.pub
+        rk "$@"; age -d -i key small/etcd-files-* | tar -tv | grep '^-rwxr-xr-x'
+        truncate --size 1500K $db; refused 'cannot write' "$@""#;
     with_stick("ext4", script);
 }
 

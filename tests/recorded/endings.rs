@@ -40,6 +40,7 @@ fn reached_by(error: &RescueError) -> Option<&'static str> {
         RescueError::Audit { .. } => "a_lost_audit_report_is_written_later",
         RescueError::Backup(_) => "a_file_that_changes_all_the_time_prevents_the_backup",
         RescueError::Copy { .. } => "a_full_stick_stops_a_run_before_its_first_change",
+        RescueError::ChangedCopy { .. } => "a_copy_whose_former_files_are_back_is_not_resumed",
         RescueError::Failed { .. } => "after_a_failure_the_next_run_succeeds",
         RescueError::Foreign { .. } => "a_rollback_that_overwrites_keeps_what_was_there",
         RescueError::Interrupted { .. } => "an_interrupted_convergence_is_resumed",
@@ -124,6 +125,10 @@ fn errors() -> Vec<RescueError> {
         RescueError::Failed {
             run: run(),
             source: lost(),
+        },
+        RescueError::ChangedCopy {
+            run: run(),
+            places: vec![place()],
         },
         RescueError::Foreign {
             run: run(),

@@ -50,6 +50,12 @@ rescue_kit_of_former_ca: >-
   {%- set control_plane = hostvars[rescue_kit_first].rescue_kit_state.result.authorities | selectattr('id', 'eq', 'ca') | first -%}
   {%- set own = rescue_kit_state.result.authorities | selectattr('id', 'eq', 'ca') | first -%}
   {{ ([own.signing] + own.other) | rejectattr('pin', 'eq', control_plane.signing.pin) | map(attribute='leaves') | flatten }}
+# Those of any CA that `drop` would take from the control planes, such as that of etcd.
+rescue_kit_of_dropped_cas: >-
+  {%- set former = hostvars[rescue_kit_first].rescue_kit_state.result.authorities | rejectattr('external') | map(attribute='other') | flatten -%}
+  {%- set own = rescue_kit_state.result.authorities -%}
+  {%- set all = own | map(attribute='signing') | list + own | map(attribute='other') | flatten -%}
+  {{ all | selectattr('pin', 'in', former | map(attribute='pin') | list) | map(attribute='leaves') | flatten }}
 # For each control plane that was asked, the keys with which it signs.
 rescue_kit_signing: >-
   {%- set found = [] -%}

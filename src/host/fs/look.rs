@@ -31,6 +31,15 @@ pub(super) struct DirEntry {
     pub(super) stat: Option<Stat>,
 }
 
+impl DirEntry {
+    /// The status of a file that was opened by this name. A user may have mounted another one there since the name was checked.
+    fn stat_of(&self, opened: &OwnedFd) -> Result<Stat, Errno> {
+        let stat = rustix::fs::fstat(opened)?;
+        let is_checked = self.stat.is_some_and(|seen| seen.st_dev == stat.st_dev);
+        is_checked.then_some(stat).ok_or(ESCAPES)
+    }
+}
+
 pub(super) fn read(entry: &DirEntry, limit: u64) -> Result<Observed<(Version, Blob)>, StoreError> {
     let Some(stat) = &entry.stat else {
         return Ok(Observed::Absent);
@@ -52,7 +61,7 @@ pub(super) fn read(entry: &DirEntry, limit: u64) -> Result<Observed<(Version, Bl
 
 fn read_file(entry: &DirEntry, limit: u64) -> Result<Observed<(Version, Blob)>, Errno> {
     let file = open_regular(entry.directory.as_fd(), &entry.name)?;
-    let stat = rustix::fs::fstat(&file)?;
+    let stat = entry.stat_of(&file)?;
     if file_type(&stat) != FileType::RegularFile {
         return Ok(Observed::Unknown(describe(file_type(&stat)).to_owned()));
     }
@@ -76,13 +85,13 @@ fn read_file(entry: &DirEntry, limit: u64) -> Result<Observed<(Version, Blob)>, 
 /// Reads an empty directory, which can be replaced and restored like a file. Any other directory is `Unknown`.
 fn read_directory(entry: &DirEntry) -> Result<Observed<(Version, Blob)>, Errno> {
     let directory = open_noatime(entry.directory.as_fd(), &entry.name, OFlags::DIRECTORY)?;
+    let stat = entry.stat_of(&directory)?;
     for entry in Dir::read_from(&directory)? {
         let entry = entry?;
         if !matches!(entry.file_name().to_bytes(), b"." | b"..") {
             return Ok(Observed::Unknown(describe(FileType::Directory).to_owned()));
         }
     }
-    let stat = rustix::fs::fstat(&directory)?;
     let blob = Blob::EmptyDirectory;
     let version = Version {
         sha256: blob.digest(),

@@ -5,7 +5,7 @@ use std::path::Path;
 use zeroize::Zeroizing;
 
 use crate::apply::journal::{Body, Issued, RunEnd};
-use crate::node::inventory::{CredentialState, Inventory};
+use crate::node::inventory::{AuthorityState, CredentialState, Inventory};
 use crate::node::template::kubeconfig::{Credential, NewKubeconfig};
 use crate::node::temporary_access::{Grant, Kind};
 use crate::observe::clients::Login;
@@ -185,11 +185,12 @@ fn groups_of(target: &Target, user: &str, inventory: &Inventory) -> Vec<String> 
     let group = match user {
         ADMIN => {
             let minor = minor(target);
+            let ca = certify::client_ca(target, inventory).and_then(AuthorityState::cert);
             let admins = target.profile.admin.iter();
             // Whoever had a copied tree can have put any groups into a certificate of his own.
             let signed = admins
                 .filter_map(|id| inventory.credential(id))
-                .filter(|leaf| leaf.signed.present() == Some(&true));
+                .filter(|leaf| ca.is_some_and(|ca| leaf.is_signed_by(ca.key_digest())));
             let mut certs = signed.filter_map(CredentialState::cert);
             let own = certs.find(|cert| cert.subject.common_name().as_deref() == Some(ADMIN));
             match (minor, own) {

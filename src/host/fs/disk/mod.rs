@@ -164,18 +164,21 @@ impl Disk {
         stat: Option<Stat>,
     ) -> bool {
         let on = stat.or_else(|| rustix::fs::fstat(directory).ok());
-        if on.map(|on| on.st_dev) == self.device {
+        let device = on.map(|on| on.st_dev);
+        if device == self.device {
             return false;
         }
-        // A single file can be a mount, too.
+        // A single file can be a mount, too. Its user can exchange it meanwhile, and his program can refuse to answer.
         let name = if stat.is_some() {
             name
         } else {
             OsStr::new(".")
         };
-        // His program can also refuse to answer.
-        !walk::entry(directory, name)
-            .is_ok_and(|(file, stat)| !walk::is_served_by_user(self.handle(), file.as_fd(), &stat))
+        let is_plain = |(file, stat): (OwnedFd, Stat)| {
+            Some(stat.st_dev) == device
+                && !walk::is_served_by_user(self.handle(), file.as_fd(), &stat)
+        };
+        !walk::entry(directory, name).is_ok_and(is_plain)
     }
 
     /// Why a file can be neither renamed nor replaced although its directory can be written, and the command that changes that.

@@ -16,6 +16,20 @@ fn both(fill: impl FnOnce(&Path)) -> (tempfile::TempDir, [Disk; 2]) {
     (root, [kernel, steps])
 }
 
+#[test]
+fn a_file_on_another_device_than_the_checked_one_is_not_read() {
+    let (_root, [disk, _]) = both(|root| fs::write(root.join("key"), "x").unwrap());
+    let Observed::Present(mut entry) = disk.entry(&file("/key")).unwrap() else {
+        panic!("the file is missing");
+    };
+    assert!(look::read(&entry, LIMIT).unwrap().present().is_some());
+    entry.stat.as_mut().unwrap().st_dev += 1;
+    assert!(matches!(
+        look::read(&entry, LIMIT),
+        Ok(Observed::Unknown(_))
+    ));
+}
+
 fn file(path: &str) -> Place {
     Place::File(PathBuf::from(path))
 }
