@@ -17,7 +17,7 @@ use std::time::Instant;
 use crate::apply::journal::{Body, Content, Direction, Evidence, NextStep, RunEnd};
 use crate::apply::restart::{ConvergeError, ProcessController};
 use crate::apply::run_dir::{Run, RunError};
-use crate::host::fs::{Change, Disk, StoreError, Times};
+use crate::host::fs::{Change, Disk, StoreError, Times, has_new_acl_entry};
 use crate::node::inventory::{AuthorityState, CredentialState};
 use crate::node::kubeconfig::KubeconfigError;
 use crate::node::location::{Blob, Meta, Observed, Place, Version};
@@ -731,7 +731,7 @@ fn allowed_by_both(planned: &Meta, now: &Meta) -> Meta {
     }
     if planned.attributes.get(ACL) != now.attributes.get(ACL) {
         meta.attributes.remove(ACL);
-        if !now.acl_entries().is_subset(&planned.acl_entries()) {
+        if has_new_acl_entry(&now.attributes, &planned.attributes) {
             // The file may have been exchanged, and a new entry can both let somebody in and lock somebody out.
             meta.mode &= !0o077;
         } else if (planned.uid, planned.gid) == (now.uid, now.gid) {

@@ -1,11 +1,9 @@
 //! Locations of files, and the content and metadata that were read there.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use zeroize::Zeroizing;
 
@@ -126,19 +124,6 @@ pub struct Version {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub directory: bool,
     pub meta: Meta,
-}
-
-impl Meta {
-    /// The entries of the access ACL for the group, and for named users and groups (`linux/posix_acl_xattr.h`).
-    pub fn acl_entries(&self) -> BTreeSet<Vec<u8>> {
-        let acl = self.attributes.get("system.posix_acl_access");
-        let acl = acl
-            .and_then(|acl| BASE64.decode(acl).ok())
-            .unwrap_or_default();
-        let entries = acl.get(4..).unwrap_or_default().chunks(8);
-        let named = entries.filter(|entry| matches!(entry, [2 | 4 | 8, ..]));
-        named.map(<[u8]>::to_vec).collect()
-    }
 }
 
 impl Version {

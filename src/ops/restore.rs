@@ -323,28 +323,14 @@ pub fn plan_restore(
     let above = commit.iter().flat_map(|step| step.at.path().ancestors());
     let above: BTreeSet<&str> = above.filter_map(Path::to_str).collect();
     let mut directories = selected(&manifest.directories, &above);
-    // Whoever can write to a directory above the named paths can add other files, such as manifests.
     let (inside, outside): (BTreeSet<&str>, BTreeSet<&str>) = above
         .iter()
         .partition(|path| is_within(&named, Path::new(path)));
     for path in outside {
-        let Some(mode) = directories.get_mut(path) else {
-            continue;
-        };
-        *mode &= 0o755;
-        let is_for_others = manifest.attributes.contains_key(path)
-            || manifest
-                .owners
-                .get(path)
-                .is_some_and(|owner| *owner != (0, 0));
-        if *mode & 0o001 == 0 && is_for_others && target.disk.real_path(Path::new(path))?.is_none()
-        {
-            let why = "is missing, and as root's it would lock its former users out; name it with --only-path".to_owned();
-            return Err(StoreError::Refused {
-                path: path.into(),
-                why,
-            }
-            .into());
+        if let Some(mode) = directories.get_mut(path) {
+            // Whoever can write to a directory above the named paths can add other files, such as manifests.
+            *mode &= 0o755;
+            refuse_lockout(&target.disk, chosen.backup, path, *mode)?;
         }
     }
     let owners = selected(&manifest.owners, &inside);
@@ -370,6 +356,22 @@ pub fn plan_restore(
         policy: crate::plan::Policy::default(),
     };
     Ok((plan, left))
+}
+
+/// Refuses to create a directory as root's if that would close it to the accounts that used it.
+fn refuse_lockout(disk: &Disk, backup: &Backup, path: &str, mode: u32) -> Result<(), StoreError> {
+    let owner = backup.manifest.owners.get(path);
+    let is_for_others = backup.manifest.attributes.contains_key(path)
+        || owner.is_some_and(|owner| *owner != (0, 0));
+    if mode & 0o001 != 0 || !is_for_others || disk.real_path(Path::new(path))?.is_some() {
+        return Ok(());
+    }
+    let why =
+        "is missing, and as root's it would lock its former users out; name it with --only-path";
+    Err(StoreError::Refused {
+        path: path.into(),
+        why: why.to_owned(),
+    })
 }
 
 /// Whether a restore that is limited to these paths includes another one.
@@ -443,7 +445,7 @@ fn steps(
         if may_leave(path) {
             left.push((
                 place.clone(),
-                "its `..` may lead out of --only-path; a plain path of the same file still counts",
+                "its `..` may lead out of --only-path; the backup may also have it under a path without `..`",
             ));
             continue;
         }

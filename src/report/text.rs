@@ -191,20 +191,14 @@ fn switches(policy: &Policy) -> String {
     let mut given: String = given.map(|(_, flag)| *flag).collect();
     let requests = policy.approve_requests.iter();
     // Name by name, and without the blanks that their parser skips, so that none is cut off.
-    let names = |request: &String| {
-        let names = |list: &str| {
-            list.split(',')
-                .map(|name| word(name.trim()))
-                .collect::<Vec<_>>()
-                .join(",")
-        };
-        request
-            .splitn(2, '=')
-            .map(names)
-            .collect::<Vec<_>>()
-            .join("=")
+    let names = |list: &str| {
+        let names: Vec<String> = list.split(',').map(|name| word(name.trim())).collect();
+        names.join(",")
     };
-    given.extend(requests.map(|request| format!(" --approve-request {}", names(request))));
+    for request in requests {
+        let parts: Vec<String> = request.splitn(2, '=').map(names).collect();
+        given.push_str(&format!(" --approve-request {}", parts.join("=")));
+    }
     if given.is_empty() {
         return given;
     }

@@ -793,6 +793,14 @@ fn a_run_whose_new_ca_is_exchanged_is_no_success() {
     with_stick("ext4", script);
 }
 
+/// The plan takes the damaged key for a link to the lost one.
+#[test]
+fn a_run_that_leaves_a_selected_certificate_broken_is_no_success() {
+    let script = r#"cd "$pki/etcd"; echo x | tee server.crt >peer.key; ln -sf server.crt peer.crt; rm server.key; status=0
+        rk run --yes || status=$?; [ $status = 7 ]"#;
+    with_stick("ext4", script);
+}
+
 #[test]
 fn a_certificate_that_two_keys_share_is_refused_before_the_run() {
     let script = r#"cd "$pki/etcd"; echo x >server.crt; ln -sf server.crt peer.crt; why='shares its certificate with etcd-[a-z]*, but not the file of its key'

@@ -131,14 +131,33 @@ pub(super) enum Writer {
     Group(u32),
 }
 
-/// The first user or group besides the owner and the owning group whom the ACL of a handle lets write; `acl(5)`. The format is that
-/// of `linux/posix_acl_xattr.h`: a version, then eight bytes an entry.
+/// The entries of an ACL. The format is that of `linux/posix_acl_xattr.h`: a version, then eight bytes an entry.
+fn acl_entries(acl: &[u8]) -> &[[u8; 8]] {
+    acl.get(4..).unwrap_or_default().as_chunks().0
+}
+
+/// Whether the ACL among a file's attributes has an entry for a user or group that the ACL among its `former` ones lacks.
+pub fn has_new_acl_entry(
+    now: &BTreeMap<String, String>,
+    former: &BTreeMap<String, String>,
+) -> bool {
+    let [now, former] = [now, former].map(|attributes| {
+        let acl = attributes.get(ACL).and_then(|acl| BASE64.decode(acl).ok());
+        acl.unwrap_or_default()
+    });
+    // A named user, the owning group, a named group. The mode has the others.
+    let mut named = acl_entries(&now)
+        .iter()
+        .filter(|entry| matches!(entry, [2 | 4 | 8, ..]));
+    named.any(|entry| !acl_entries(&former).contains(entry))
+}
+
+/// The first user or group besides the owner and the owning group whom the ACL of a handle lets write; `acl(5)`.
 pub(super) fn acl_writer(file: BorrowedFd<'_>) -> Option<Writer> {
     // A handle that was opened with O_PATH gives no attributes itself.
     let path = format!("/proc/self/fd/{}", file.as_raw_fd());
     let acl = value(|buffer| rustix::fs::getxattr(&path, ACL, buffer)).ok()?;
-    let (entries, _) = acl.get(4..)?.as_chunks::<8>();
-    entries.iter().find_map(|entry| match *entry {
+    acl_entries(&acl).iter().find_map(|entry| match *entry {
         // Root may write anyway, and must not hide who else may.
         [.., 0, 0, 0, 0] => None,
         [2, 0, may, _, a, b, c, d] if may & 2 != 0 => {

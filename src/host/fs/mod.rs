@@ -23,6 +23,7 @@ mod swap;
 mod together;
 mod walk;
 
+pub use attributes::has_new_acl_entry;
 pub use destination::{Destination, is_descriptor, medium, open_confined};
 pub use disk::Disk;
 pub use lock::{Holder, Lock};
