@@ -684,7 +684,14 @@ fn refresh_gives_nothing_to_whom_only_a_former_ca_vouches_for() {
         node.run(&[&["ca", "rotate"], phase, &["--yes"]].concat())
             .exits(0);
     }
-    let said = node.json(&["kubeconfig", "refresh", "--for", "jane", "--yes"]);
+    // The rotation may have been made to lock her out, and she can make `inspect` advise this command.
+    let (words, before) = (
+        ["kubeconfig", "refresh", "--for", "jane", "--yes"],
+        node.read(JANE),
+    );
+    node.run(&words).exits(0).prints("--readmit");
+    assert_eq!(node.read(JANE), before);
+    let said = node.json(&[&words[..], &["--readmit"]].concat());
     assert_eq!(copy_of(&said, JANE)["state"], "refreshed", "{said:#}");
     let admin = String::from_utf8(node.read(ADMIN)).unwrap();
     assert_left_alone(&node, &admin);
@@ -709,7 +716,14 @@ fn refresh_gives_nothing_to_the_administrator_of_another_cluster() {
     };
     let copy = theirs.replace(&authority(&theirs), &authority(&own));
     node.write(JANE, &copy);
-    let words = ["kubeconfig", "refresh", "--for", "jane", "--yes"];
+    let words = [
+        "kubeconfig",
+        "refresh",
+        "--for",
+        "jane",
+        "--readmit",
+        "--yes",
+    ];
     let said = node.json(&[&["--state-dir", state.to_str().unwrap()], &words[..]].concat());
     assert_eq!(copy_of(&said, JANE)["state"], "left_alone", "{said:#}");
     assert_eq!(node.read(JANE), copy.as_bytes());

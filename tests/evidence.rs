@@ -45,6 +45,9 @@ fn an_audit_has_only_the_flags_that_name_files() {
     node.run(&["run", "--yes"]).exits(0);
     let audit = Unpacked::of(&node);
     other("grep", &["-r", "swordfish", "."], &audit.dir).exits(1);
+    // With it, he could try passwords.
+    let sum = other("sha256sum", &[manifest], &node.root).exits(0).stdout;
+    other("grep", &["-r", &sum[..64], "."], &audit.dir).exits(1);
     other("grep", &["flag:etcd:cert-file", "before.json"], &audit.dir).exits(0);
 }
 

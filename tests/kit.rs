@@ -117,7 +117,7 @@ pub(super) fn names(root: &Path) -> BTreeSet<String> {
 fn commands(readme: &str, heading: &str) -> Vec<String> {
     let after = readme.split_once(heading).unwrap().1.replace("\\\n", " ");
     let lines = after.lines().filter_map(|line| line.strip_prefix("    "));
-    lines.map(str::to_owned).collect()
+    lines.map(|line| line.replace("KIT", ".")).collect()
 }
 
 #[test]

@@ -12,6 +12,7 @@
   gather_facts: false
   vars_files: [vars/no_facts.yml]
   become: true
+  timeout: "{{ rescue_kit_timeout | default(900) if inventory_hostname in rescue_kit_etcd_only else 0 }}"
   tasks:
     - name: Name the nodes that are left out
       ansible.builtin.import_tasks: tasks/given_up.yml

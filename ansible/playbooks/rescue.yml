@@ -13,6 +13,7 @@
   gather_facts: false
   vars_files: [vars/no_facts.yml]
   become: true
+  timeout: "{{ rescue_kit_timeout | default(900) if inventory_hostname in rescue_kit_etcd_only else 0 }}"
   max_fail_percentage: 0
   module_defaults: &module_defaults
     rescue_kit.node.rescue_kit:
@@ -57,6 +58,7 @@
   gather_facts: false
   vars_files: [vars/no_facts.yml]
   become: true
+  timeout: "{{ rescue_kit_timeout | default(900) if inventory_hostname in rescue_kit_etcd_only else 0 }}"
   serial: 1
   max_fail_percentage: 0
   module_defaults: *module_defaults

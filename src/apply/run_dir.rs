@@ -24,7 +24,7 @@ use crate::pki::utc::Utc;
 use crate::plan::Plan;
 
 /// The largest plan or inventory of a run. The journal repeats the names in the plan.
-const MOST_BYTES: usize = 16 << 20;
+pub const MOST_BYTES: usize = 16 << 20;
 
 pub const PLAN: &str = "plan.json";
 /// The inventory that the plan was made from.
@@ -74,16 +74,6 @@ pub enum RunError {
     },
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Certificates with countless names make it so.
-    #[error("the records of this run would have more than {} MiB; nothing was changed", MOST_BYTES >> 20)]
-    TooLarge,
-}
-
-/// Refuses a plan or an inventory that `rollback`, the ledger and the audit could not read again.
-pub fn refuse_large(json: &[u8]) -> Result<(), RunError> {
-    (json.len() <= MOST_BYTES)
-        .then_some(())
-        .ok_or(RunError::TooLarge)
 }
 
 impl Run {

@@ -860,6 +860,9 @@ pub enum KubeconfigCommand {
             env = "RESCUE_KIT_FOR"
         )]
         users: Vec<String>,
+        /// Make these users administrators again although a former CA signed their copies
+        #[arg(long, requires = "users", env = "RESCUE_KIT_READMIT")]
+        readmit: bool,
         #[command(flatten)]
         calendar: Calendar,
     },

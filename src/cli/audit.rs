@@ -20,7 +20,7 @@ use crate::ops::ledger::{Ledger, read as read_ledger};
 use crate::ops::rescue;
 use crate::ops::runs;
 use crate::ops::target::Target;
-use crate::pki::name::{printable, printable_path};
+use crate::pki::name::{printable, printable_path, word};
 use crate::plan::step::StepId;
 use crate::report::audit;
 use crate::report::ledger;
@@ -220,9 +220,10 @@ fn verify(context: &Context, tarball: &Path, signer: Option<&Path>) -> Result<Ex
         ));
         let node = verified.node.as_deref().map_or_else(
             || "a node without a name".to_owned(),
-            |name| format!("the node {}", printable(name)),
+            |name| format!("the node {}", word(name)),
         );
-        let operator = printable(&verified.operator);
+        // With blanks, a forger could fill the next rows of the terminal with another signer.
+        let operator = word(&verified.operator);
         stdout(&format!("about {node}, by {operator}\n"));
         // There is another audit if the run was rolled back later.
         let outcome = audit::outcome(verified.verdict);

@@ -203,7 +203,7 @@ fn begin(context: &Context, args: &CaBegin) -> Result<Exit, Failure> {
             "not rotated: {id}, whose key is not on this node; `ca rotate begin {id}` needs none\n"
         ));
     }
-    Ok(report_new(context, &made))
+    Ok(report_keys(context, &made))
 }
 
 fn begin_pairs(context: &Context, name: Option<&str>, out: &Path) -> Result<Exit, Failure> {
@@ -215,14 +215,21 @@ fn begin_pairs(context: &Context, name: Option<&str>, out: &Path) -> Result<Exit
     }
     ask_to_begin(context, out)?;
     let made = rotate::begin_pair_rotation(&target, algorithm.as_ref(), out)?;
-    Ok(report_new(context, &made))
+    Ok(report_keys(context, &made))
+}
+
+fn report_keys(context: &Context, made: &[Made]) -> Exit {
+    if !context.json() && !context.global.quiet {
+        stderr("the new .key files are in clear: carry them only encrypted, as by `age -p`\n");
+    }
+    report_new(context, made)
 }
 
 /// Reports new files and the digest of those that the operator copies to every node and compares there.
 fn report_new(context: &Context, made: &[Made]) -> Exit {
     let exit = report(context, made);
     // The names count, too, and so do added files: a node trusts whatever `ca.crt` or `etcd-ca.crt` has.
-    // The message about a file that cannot be read must change the digest, too.
+    // The message about a file that cannot be read must change the digest, too. The operator's prompt stays out of DIR: it may run git there.
     let (mut patterns, mut sums) = (BTreeSet::new(), BTreeMap::new());
     for Made { path, sha256, .. } in made {
         let ending = path.extension().unwrap_or_default().display().to_string();
@@ -237,7 +244,7 @@ fn report_new(context: &Context, made: &[Made]) -> Exit {
         let digest = Digest::of(lines.collect::<String>().as_bytes());
         let patterns: Vec<String> = patterns.into_iter().collect();
         stdout(&format!(
-            "\nTo compare the copies:\nsha256sum -- {} 2>&1 | sha256sum\n{digest}\n",
+            "\nTo compare a copy in DIR:\n(cd DIR && sha256sum -- {}) 2>&1 | sha256sum\n{digest}\n",
             patterns.join(" ")
         ));
     }

@@ -15,10 +15,10 @@ use crate::node::profile::{builtin, nearest};
 use crate::ops::ca::CaError;
 use crate::ops::copies::CopyError;
 use crate::ops::csr::CsrError;
-use crate::ops::failure::{AccessError, RescueError};
+use crate::ops::failure::{AccessError, RescueError, Unnamed};
 use crate::ops::kit::KitError;
 use crate::ops::target::TargetError;
-use crate::pki::name::quoted;
+use crate::pki::name::{quoted, word};
 use crate::report::audit::AuditError;
 
 /// A failure as the operator sees it.
@@ -255,9 +255,6 @@ impl EndsProgram for RunError {
     fn ending(&self) -> Ending {
         match self {
             Self::Store(error) => error.ending(),
-            Self::TooLarge => Ending::refused(
-                "restore a part at a time (--only-path); or move away the certificates that have countless names, and `run` makes new ones. To find them: find /etc/kubernetes /etc/ssl -name certs -prune -o -type f -size +64k -print",
-            ),
             Self::Damaged { run, .. } | Self::Plan { run, .. } => Ending::refused(format!(
                 "if it blocks another run: rescue-kit runs abandon {run}"
             )),
@@ -301,6 +298,28 @@ impl EndsProgram for CsrError {
         };
         Ending::refused(hint)
     }
+}
+
+impl EndsProgram for Unnamed {
+    fn ending(&self) -> Ending {
+        Ending::refused(match self {
+            Self::Directory => "name that directory, too, with a further --only-path",
+            Self::Dots(_) => "name only paths that neither contain this link nor pass it",
+            Self::Link(_) => {
+                "if both may be restored, name the link and its target with --only-path"
+            },
+        })
+    }
+}
+
+fn too_large(largest: Option<&Path>) -> Ending {
+    Ending::refused(largest.map_or_else(
+        || "restore a part at a time: --only-path PATH".to_owned(),
+        |path| {
+            let path = word(&path.to_string_lossy());
+            format!("move away each certificate with countless names, and `run` makes a new one; the largest is {path}")
+        },
+    ))
 }
 
 impl EndsProgram for RescueError {
@@ -362,6 +381,8 @@ impl EndsProgram for RescueError {
             Self::OutsideLayout { .. } => {
                 Ending::refused("do not restore it; make a new backup: rescue-kit backup create")
             },
+            Self::TooLarge { largest } => too_large(largest.as_deref()),
+            Self::Unnamed { why, .. } => why.ending(),
             Self::Unapproved { .. } => {
                 Ending::refused("have it read and signed by somebody whom --allowed-signers names")
             },

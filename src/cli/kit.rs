@@ -192,7 +192,7 @@ fn report(directory: &Path, verified: &Verified) -> String {
     if verified.intact {
         lines.push(format!(
             "intact: {}, {} files",
-            directory.display(),
+            printable_path(directory),
             verified.files
         ));
     }

@@ -16,7 +16,7 @@ use crate::cli::terminal::{document, is_stdout_readable_by_others, stderr, stdou
 use crate::diagnose::defect::RenewBefore;
 use crate::ops::access;
 use crate::ops::access::refresh;
-use crate::ops::access::refresh::{Copied, CopyState, Deed, Refreshed};
+use crate::ops::access::refresh::{Copied, CopyState, Deed, Refreshed, Users};
 use crate::ops::access::user;
 use crate::ops::access::user::{MASTERS, Made, UserRequest};
 use crate::pki::cert::Cert;
@@ -28,7 +28,11 @@ use crate::report::{kubeconfigs, text};
 pub(super) fn kubeconfig(context: &Context, command: &KubeconfigCommand) -> Result<Exit, Failure> {
     match command {
         KubeconfigCommand::List { files } => list(context, files),
-        KubeconfigCommand::Refresh { users, calendar } => refresh(context, users, calendar),
+        KubeconfigCommand::Refresh {
+            users,
+            readmit,
+            calendar,
+        } => refresh(context, (users, *readmit), calendar),
         KubeconfigCommand::User(args) => user(context, args),
         KubeconfigCommand::BreakGlass(args) => break_glass::break_glass(context, args),
     }
@@ -52,18 +56,29 @@ fn list(context: &Context, files: &[PathBuf]) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn refresh(context: &Context, users: &[String], calendar: &Calendar) -> Result<Exit, Failure> {
+fn refresh(
+    context: &Context,
+    (others, readmit): (&[String], bool),
+    calendar: &Calendar,
+) -> Result<Exit, Failure> {
     let target = context.target()?;
-    let mut users = users.to_vec();
+    let mut readmitted = if readmit { others.to_vec() } else { Vec::new() };
+    let mut names = others.to_vec();
     // On a mounted disk, the sudo user of this machine has no home directory.
     if target.disk.is_live() {
         // Nor has one that only a directory service knows.
         let accounts = target.disk.accounts()?;
         let is_known = |user: &String| accounts.iter().any(|account| account.name == *user);
-        users.extend(Context::sudo_user().filter(is_known));
+        let operator = Context::sudo_user().filter(is_known);
+        names.extend(operator.clone());
+        readmitted.extend(operator);
     }
+    let users = Users {
+        names: &names,
+        readmitted: &readmitted,
+    };
     let _lock = target.lock()?;
-    let mut done = refresh::refresh(&target, &users, Deed::Look)?;
+    let mut done = refresh::refresh(&target, users, Deed::Look)?;
     let due = done.copies.iter().any(|copy| copy.state == CopyState::Due);
     if due && !context.global.check {
         if !context.global.yes && context.can_ask() {
@@ -72,7 +87,7 @@ fn refresh(context: &Context, users: &[String], calendar: &Calendar) -> Result<E
         ask(context, "Refresh these copies?")?;
         refuse_taken(calendar)?;
         done = with_options(context, None, |options| {
-            Ok(refresh::refresh(&target, &users, Deed::Write(options))?)
+            Ok(refresh::refresh(&target, users, Deed::Write(options))?)
         })?;
         let user = done.leaf.subject.common_name().unwrap_or_default();
         write_reminder(calendar, &done.leaf, &user, done.inventory.at)?;

@@ -112,6 +112,8 @@ pub struct Obstacle {
 pub enum ObstacleKind {
     /// A file system is full or read-only.
     Disk,
+    /// `/run` is full, or the kubelet cannot read the table of mounts. Any user can cause that, until the next boot.
+    Host,
     /// systemd does not answer.
     Systemd,
     /// The container runtime does not answer or is not ready.

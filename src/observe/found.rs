@@ -158,8 +158,17 @@ fn within(
 ) -> Result<Option<Found>, StoreError> {
     let classified = match classify(reader, path, bounds) {
         Err(_) if bounds.is_of_user => None,
-        classified => classified?.filter(|one| weight(one) <= bounds.reported),
+        classified => classified?,
     };
+    if classified.as_ref().map_or(0, weight) > bounds.reported {
+        // A service may have honest certificates there, so the operator is told once.
+        let is_first = !bounds.is_of_user && std::mem::take(&mut bounds.reported) > 0;
+        let why = "and the further files of its account are left out: their certificates have more than 1 MiB";
+        let chain = Observed::Unknown(why.to_owned());
+        return Ok(classified
+            .filter(|_| is_first)
+            .map(|one| Found { chain, ..one }));
+    }
     bounds.reported -= classified.as_ref().map_or(0, weight);
     let chain = classified.iter().filter_map(|one| one.chain.present());
     bounds.certs -= chain.map(Vec::len).sum::<usize>().min(bounds.certs);

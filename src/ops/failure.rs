@@ -1,8 +1,10 @@
 //! Errors of a run. Each says in which state the node is now.
 
+use std::path::PathBuf;
+
 use crate::apply::ApplyError;
 use crate::apply::backup::BackupError;
-use crate::apply::run_dir::RunError;
+use crate::apply::run_dir::{MOST_BYTES, RunError};
 use crate::diagnose::finding::Finding;
 use crate::diagnose::remedy::Remedy;
 use crate::host::fs::StoreError;
@@ -116,6 +118,15 @@ pub enum RescueError {
         source: ApplyError,
         remedy: Box<Remedy>,
     },
+    /// `rollback`, the ledger and the audit could not read the plan or the inventory again.
+    #[error("the records of this run would have more than {} MiB; nothing was changed", MOST_BYTES >> 20)]
+    TooLarge {
+        /// The largest file of a leaf; `None` for a restore.
+        largest: Option<PathBuf>,
+    },
+    /// A restore with `--only-path` needs a path that the operator did not name.
+    #[error("{} {why}; nothing was changed", path.display())]
+    Unnamed { path: PathBuf, why: Unnamed },
     /// The signature of a plan or backup is not one of an allowed signer.
     #[error("{path} is not approved; nothing was changed")]
     Unapproved { path: String, source: ApprovalError },
@@ -160,6 +171,18 @@ pub enum RescueError {
         why: String,
         remedy: Box<Remedy>,
     },
+}
+
+/// What a restore would do beyond the paths of `--only-path`.
+#[derive(Debug, thiserror::Error)]
+pub enum Unnamed {
+    #[error("is missing, and as root's it would lock its former users out")]
+    Directory,
+    /// The target, as it is printed.
+    #[error("would become a link to {0}, whose `..` may lead out of the paths of --only-path")]
+    Dots(String),
+    #[error("would become a link to {0}, and lies or leads out of the paths of --only-path")]
+    Link(String),
 }
 
 /// Why temporary access was not given, renewed or revoked.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::apply::backup::Manifest;
 use crate::diagnose::defect::{self, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
+use crate::diagnose::remedy::COPY_CA;
 use crate::host::fs::StoreError;
 use crate::node::inventory::{AuthorityState, Inventory};
 use crate::ops::failure::RescueError;
@@ -286,8 +287,7 @@ fn forged(
             ca.id,
             ca.cert_path.display()
         );
-        let hint = "copy it from another node as the owner of its directory, or restore a backup: rescue-kit backup list";
-        (text, hint.to_owned())
+        (text, COPY_CA.to_owned())
     })
 }
 

@@ -8,7 +8,7 @@ use crate::apply;
 use crate::apply::journal;
 use crate::apply::run_dir::{Run, RunError};
 use crate::diagnose::remedy::Remedy;
-use crate::host::fs::Disk;
+use crate::host::fs::{Disk, StoreError};
 use crate::node::facts::UNANSWERED;
 use crate::node::inventory::Inventory;
 use crate::node::kubeconfig::{Kubeconfig, Material};
@@ -90,7 +90,8 @@ pub fn of_rollback(
 
 /// How to go on with an unfinished run. On a running node, does not offer to return to certificates that have expired.
 pub fn way_on(name: &str, run: &Run, disk: &Disk, now: Utc) -> Remedy {
-    if apply::is_blocked(run, disk).unwrap_or(false) {
+    let is_changed = || changed_in_copy(run, disk).is_ok_and(|places| !places.is_empty());
+    if apply::is_blocked(run, disk).unwrap_or(false) || is_changed() {
         return Remedy::RollBackOver(name.to_owned());
     }
     // If the old files cannot be read, a rollback would fail.
@@ -103,6 +104,15 @@ pub fn way_on(name: &str, run: &Run, disk: &Disk, now: Utc) -> Remedy {
     } else {
         Remedy::ResumeOrRollBack(name.to_owned())
     }
+}
+
+/// The files of a copy that no longer have what the run wrote. Whoever had the copy meanwhile can have put the former ones back. On a
+/// running node, its components change some.
+pub fn changed_in_copy(run: &Run, disk: &Disk) -> Result<Vec<Place>, StoreError> {
+    if disk.is_live() || disk.is_in_cluster() {
+        return Ok(Vec::new());
+    }
+    apply::foreign_changes(run, disk)
 }
 
 /// The files that a rollback would restore, with their old content.

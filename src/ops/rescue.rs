@@ -13,7 +13,7 @@ use crate::diagnose::finding;
 use crate::diagnose::remedy::Remedy;
 use crate::host::clock::{self};
 use crate::host::fs::StoreError;
-use crate::node::inventory::{ClockFacts, Inventory};
+use crate::node::inventory::{ClockFacts, CredentialState, Inventory};
 use crate::node::live_state::{Check, CheckKind, Outcome};
 use crate::node::location::Place;
 use crate::node::profile::{Profile, Role};
@@ -342,12 +342,17 @@ pub fn execute(
     let packed = backup.pack().map_err(RescueError::Backup)?;
     preparation::preflight(target, &plan, packed.len() as u64, archive)?;
     let before = run_dir::json(inventory);
-    run_dir::refuse_large(before.as_bytes())?;
-    run_dir::refuse_large(&plan.to_json())?;
     let name = runs::free_run_name(target, inventory.at)?;
     let mut directories = preparation::directories(target, &plan)?;
     directories.extend(preparation::state_directory(target)?);
-    run_dir::refuse_large(run_dir::json(&directories).as_bytes())?;
+    let sizes = [
+        before.len(),
+        plan.to_json().len(),
+        run_dir::json(&directories).len(),
+    ];
+    if sizes.iter().any(|size| *size > run_dir::MOST_BYTES) {
+        return Err(too_large(inventory, &plan));
+    }
     let dir = target.state.run_dir(&runs::run_path(target, &name), true)?;
     let begin = preparation::begin(target, &name, &plan, options, directories, inventory)?;
     let mut run = Run::begin(dir, plan, begin, options.watch)?;
@@ -356,6 +361,16 @@ pub fn execute(
     let actor = process_controller(target, inventory, options);
     let context = apply_context(target, inventory, actor.as_ref(), options, archive);
     drive(target, run, &name, Goal::Done, options, &context)
+}
+
+/// Certificates with countless names make the records of a rescue large, and countless files those of a restore.
+fn too_large(inventory: &Inventory, plan: &Plan) -> RescueError {
+    let files = inventory.credentials.iter().map(CredentialState::path);
+    let largest = files.max_by_key(|path| inventory.version(path).map(|version| version.size));
+    let is_restore = matches!(plan.purpose, plan::Purpose::Restore(_));
+    RescueError::TooLarge {
+        largest: largest.filter(|_| !is_restore).cloned(),
+    }
 }
 
 /// Finishes a run that stopped half-way, or rolls a run back. The caller holds the target's lock.
@@ -525,12 +540,8 @@ fn refuse_irreversible(target: &Target, run: &Run, name: &str) -> Result<(), Res
     Ok(())
 }
 
-/// Whoever had a copy meanwhile can have put the former files back. On a running node, its components change some.
 fn refuse_changed_copy(target: &Target, run: &Run, name: &str) -> Result<(), RescueError> {
-    if target.disk.is_live() || target.disk.is_in_cluster() {
-        return Ok(());
-    }
-    let places = apply::foreign_changes(run, &target.disk)?;
+    let places = outage::changed_in_copy(run, &target.disk)?;
     if places.is_empty() {
         return Ok(());
     }

@@ -15,7 +15,7 @@ use crate::node::inventory::{Inventory, Node, Rotations};
 use crate::node::location::{Observed, Place, Version};
 use crate::observe::{self, Depth, ObserveOptions};
 use crate::ops::copies::{self, Elsewhere, Kept};
-use crate::ops::failure::RescueError;
+use crate::ops::failure::{RescueError, Unnamed};
 use crate::ops::origin::{self, Kind, Origin};
 use crate::ops::outage;
 use crate::ops::rescue;
@@ -359,19 +359,15 @@ pub fn plan_restore(
 }
 
 /// Refuses to create a directory as root's if that would close it to the accounts that used it.
-fn refuse_lockout(disk: &Disk, backup: &Backup, path: &str, mode: u32) -> Result<(), StoreError> {
+fn refuse_lockout(disk: &Disk, backup: &Backup, path: &str, mode: u32) -> Result<(), RescueError> {
     let owner = backup.manifest.owners.get(path);
     let is_for_others = backup.manifest.attributes.contains_key(path)
         || owner.is_some_and(|owner| *owner != (0, 0));
     if mode & 0o001 != 0 || !is_for_others || disk.real_path(Path::new(path))?.is_some() {
         return Ok(());
     }
-    let why =
-        "is missing, and as root's it would lock its former users out; name it with --only-path";
-    Err(StoreError::Refused {
-        path: path.into(),
-        why: why.to_owned(),
-    })
+    let (path, why) = (path.into(), Unnamed::Directory);
+    Err(RescueError::Unnamed { path, why })
 }
 
 /// Whether a restore that is limited to these paths includes another one.
@@ -404,7 +400,7 @@ fn steps(
     inventory: &Inventory,
     (chosen, named): (Chosen, &[PathBuf]),
     owner: u32,
-) -> Result<(Vec<Commit>, Vec<Left>), StoreError> {
+) -> Result<(Vec<Commit>, Vec<Left>), RescueError> {
     let backup = chosen.backup;
     let (disk, mut entries) = (&target.disk, backup.manifest.entries.clone());
     let then = backup
@@ -435,10 +431,8 @@ fn steps(
         let seen = match disk.read(place)?.map(|(version, _)| version) {
             Observed::Present(seen) if seen.same(version) => continue,
             Observed::Unknown(why) => {
-                return Err(StoreError::Refused {
-                    path: path.to_path_buf(),
-                    why,
-                });
+                let path = path.to_path_buf();
+                return Err(StoreError::Refused { path, why }.into());
             },
             seen => seen,
         };
@@ -454,12 +448,14 @@ fn steps(
         let leaves =
             |to: &&PathBuf| !is_named(path) || !is_named(&parent.join(to)) || may_leave(to);
         if let Some(to) = version.link.as_ref().filter(leaves) {
-            let to = word(&to.to_string_lossy());
-            return Err(StoreError::Refused {
+            let why = if may_leave(to) {
+                Unnamed::Dots
+            } else {
+                Unnamed::Link
+            };
+            return Err(RescueError::Unnamed {
                 path: path.to_path_buf(),
-                why: format!(
-                    "would become a link to {to}, which has `..`, or lies or leads out of the paths of --only-path; name both the link and its target"
-                ),
+                why: why(word(&to.to_string_lossy())),
             });
         }
         // Several paths can lead to one file.
@@ -468,11 +464,9 @@ fn steps(
             None => steps.push(step(steps.len(), place, (source, version), seen)),
             Some(first) if first.same(version) => {},
             Some(_) => {
-                return Err(StoreError::Refused {
-                    path: path.to_path_buf(),
-                    why: "is, through a link, also the place of another file of the backup"
-                        .to_owned(),
-                });
+                let why = "is, through a link, also the place of another file of the backup";
+                let (path, why) = (path.to_path_buf(), why.to_owned());
+                return Err(StoreError::Refused { path, why }.into());
             },
         }
     }

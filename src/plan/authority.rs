@@ -7,6 +7,7 @@
 use crate::diagnose::ca_generations::{Generations, Position};
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
+use crate::diagnose::remedy::COPY_CA;
 use crate::node::inventory::{AuthorityState, Inventory};
 use crate::node::location::{Observed, Place};
 use crate::pki::anchor;
@@ -68,10 +69,9 @@ pub(super) fn recipe(
         })
     };
     let Some(old) = authority.cert() else {
-        let hint = "copy it from another node as the owner of its directory, or restore a backup: rescue-kit backup list";
         return refuse(
             "is missing or cannot be read, so it cannot be renewed",
-            hint,
+            COPY_CA,
         );
     };
     let given = policy.given.get(&authority.id).map(|given| &given.chain);
@@ -134,7 +134,7 @@ fn objection(new: &Cert, old: &Cert, inventory: &Inventory) -> Option<(String, &
         let text = "differs from the supplied certificate in key, name or key identifier";
         return Some((
             text.to_owned(),
-            "a CA with another key or name needs a rotation: rescue-kit ca rotate",
+            "compare its sha256sum with the original's; a true CA with another key or name needs a rotation: rescue-kit ca rotate",
         ));
     }
     let again = "copy it again: rescue-kit ca export --out DIR";

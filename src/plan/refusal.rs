@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
-use crate::diagnose::remedy::Remedy;
+use crate::diagnose::remedy::{COPY_CA, Remedy};
 use crate::node::inventory::{AuthorityState, CredentialState, Inventory, Placement, Scope};
 use crate::node::location::{Observed, Place};
 use crate::pki::cert::Cert;
@@ -26,7 +26,7 @@ pub(super) fn why_unable_to_sign(
         if is_foreign(authority, inventory) {
             let why = "signed none of this node's certificates: it belongs to another cluster";
             let remedy =
-                Remedy::from("put this cluster's own CA back, as the owner of its directory")
+                Remedy::from("put this cluster's own CA back as the owner of its directory, and compare its sha256sum")
                     .or("remove the certificates that this CA did not sign");
             return Some((Code::CaUnusable, about(cert, why.to_owned()), remedy));
         }
@@ -66,13 +66,13 @@ pub(super) fn why_unable_to_sign(
         ),
         Defect::KeyMissing => {
             let remedy = Remedy::RequestCertificates
-                .or("only if this node may keep it, put the CA's key there; afterwards remove it, and its backup: rescue-kit runs prune --keep 0");
+                .or("only if this node may keep it, bring the CA's key encrypted, and decrypt it there; afterwards remove it, and its backup: rescue-kit runs prune --keep 0");
             (Code::CaKeyMissing, about(key, text), remedy)
         },
         Defect::KeyMismatch => (
             Code::CaKeyUnusable,
             about(key, text),
-            Remedy::from(format!("if this node may keep it, put the key of this CA there, {put}")).or(Remedy::RequestCertificates),
+            Remedy::from(format!("if this node may keep it, bring the key of this CA encrypted, and put it there {put}")).or(Remedy::RequestCertificates),
         ),
         Defect::KeyUnreadable(_) => (
             Code::CaKeyUnusable,
@@ -92,7 +92,7 @@ pub(super) fn why_unable_to_sign(
         _ => (
             Code::CaUnusable,
             about(cert, text),
-            "restore the CA's certificate from a backup, or copy it from another control-plane node as the owner of its directory".into(),
+            COPY_CA.into(),
         ),
     })
 }

@@ -12,6 +12,7 @@ use crate::node::inventory::{CredentialState, Inventory, KeyChange, Placement};
 use crate::node::live_state::{Check, CheckKind, Live, Member, Obstacle, ObstacleKind, Outcome};
 use crate::node::location::Observed;
 use crate::node::profile::{Consumer, Profile, Reads, RestartKind, Role};
+use crate::pki::name::quoted;
 use crate::plan::rotation::Rotation;
 use crate::plan::step::{Converge, Hold, Phase, ProcessAction, Proof, Remaining};
 use crate::plan::{Policy, Restart};
@@ -561,7 +562,7 @@ impl Draft<'_> {
             self.push(&consumer.id, ProcessAction::Start, KUBELET_STOPPED);
         }
         if let Some(act) = act {
-            self.push(&consumer.id, act, why);
+            self.push(&consumer.id, act, &with_command(why, consumer));
         }
         self.push(&consumer.id, ProcessAction::Prove(proof), why);
     }
@@ -624,6 +625,15 @@ impl Draft<'_> {
             why: why.to_owned(),
         });
     }
+}
+
+/// A layout can name any program, which root then runs: the operator must see it before he agrees.
+fn with_command(why: &str, consumer: &Consumer) -> String {
+    let RestartKind::Command(argv) = &consumer.restart else {
+        return why.to_owned();
+    };
+    let words: Vec<String> = argv.iter().map(|word| quoted(word)).collect();
+    format!("{why}; runs the layout's command: {}", words.join(" "))
 }
 
 /// An etcd member that does not answer, while the plan would stop this node's healthy member: etcd could lose its quorum.

@@ -299,12 +299,19 @@ pub struct NamedRequest<'a> {
 impl<'a> NamedRequest<'a> {
     pub fn parse(text: &'a str) -> Option<Self> {
         let (uid, names) = text.split_once('=')?;
+        let (node, mut names) = (
+            names.split(',').next()?,
+            names
+                .split(',')
+                .map(San::parse)
+                .collect::<Option<Vec<_>>>()?,
+        );
+        // A worker can join under a name that looks like the address of another one.
+        if matches!(names.first(), Some(San::Ip(_))) {
+            names.remove(0);
+        }
         let is_digit = |byte: u8| byte.is_ascii_hexdigit() || byte == b'-';
-        (uid.len() == 36 && uid.bytes().all(is_digit)).then_some(Self {
-            uid,
-            node: names.split(',').next()?,
-            names: names.split(',').map(San::parse).collect::<Option<_>>()?,
-        })
+        (uid.len() == 36 && uid.bytes().all(is_digit)).then_some(Self { uid, node, names })
     }
 }
 

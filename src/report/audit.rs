@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | `statement.json` | who, what, when and by which clock, where, why, how |
 //! | `plan.json`, `timeline.jsonl` | the plan and the journal, unchanged |
-//! | `before.json`, `after.json`, `diff.json` | the inventories before and after, with only the flags that name files, and their differences |
+//! | `before.json`, `after.json`, `diff.json` | the inventories before and after, without the digests of files and with only the flags that name files, and their differences |
 //! | `certificates/before/`, `certificates/after/` | public certificates, PEM |
 //! | `verification.json` | the checks after the run |
 //! | `report.html` | the same as a readable page |
@@ -311,6 +311,8 @@ fn contents(run: &Run, profile: &Profile) -> Result<Vec<Entry>, AuditError> {
         };
         certificates(when, &inventory, &mut entries);
         inventory.facts.keep_flags_of_files();
+        // The digest of a manifest, whose text is known but for a proxy's password, would let a reader guess that.
+        inventory.objects.clear();
         entries.push(file(&format!("{when}.json"), pretty(&inventory)));
     }
     entries.push(file("report.html", html.into_bytes()));

@@ -124,6 +124,24 @@ class EtcdMachines(unittest.TestCase):
         self.assertIn('"2 files"', self.play("rescue_kit.node.export", "-e", "odd=yes"))
 
 
+class SilentEtcdMachine(unittest.TestCase):
+    def test_it_fails_in_time_and_is_named(self):
+        for book in ("plan", "rescue"):
+            with self.subTest(book), tempfile.TemporaryDirectory() as home:
+                shutil.copytree(COLLECTION, f"{home}/ansible_collections/rescue_kit/node")
+                os.mkfifo(f"{home}/silence")
+                pathlib.Path(home, "ssh").write_text(f"#!/bin/sh\nexec cat {home}/silence 2>/dev/null\n")
+                pathlib.Path(home, "ssh").chmod(0o755)
+                hosts = f"[etcd_only]\ne1\n[control_planes]\ne1 ansible_ssh_executable={home}/ssh\ncp1\n[workers]\n[given_up]\n"
+                pathlib.Path(home, "hosts.ini").write_text(hosts)
+                settings = {"ANSIBLE_COLLECTIONS_PATH": home, "HOME": home, "LC_ALL": "C.UTF-8", "PATH": os.environ["PATH"], "PWD": home}
+                settings |= {"RESCUE_KIT_OPERATOR": "A. Operator", "RESCUE_KIT_TICKET": "CHG-1"}
+                words = ["ansible-playbook", "-i", "hosts.ini", "--limit", "e1", "-e", f"rescue_kit_timeout=1 rescue_kit_binary={__file__}"]
+                with open(f"{home}/silence", "r+b", buffering=0), open(f"{home}/said", "w", encoding="utf-8") as said:
+                    subprocess.run([*words, f"rescue_kit.node.{book}"], cwd=home, env=settings, input=b"", stdout=said, timeout=120, check=False)
+                self.assertRegex(pathlib.Path(home, "said").read_text(), r"\[e1\]: FAILED.*Timed out")
+
+
 class Signer(unittest.TestCase):
     def test_its_own_program_signs_and_is_checked(self):
         self.assertIn("/tmp/of-cp1 is in no directory that only root can change", self.sign("{}"))

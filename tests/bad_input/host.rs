@@ -664,8 +664,15 @@ fn refresh_gives_nothing_for_a_forgery_that_a_run_has_recorded() {
     let script = format!("{HOOK}{IN_HOME}{attack}");
     other("sh", &["-ec", &script], &node.root).exits(0);
     node.run(&["run", "--yes"]).exits(0);
-    node.run(&["kubeconfig", "refresh", "--for", "jane", "--yes"])
-        .prints("its certificate was not signed by this");
+    node.run(&[
+        "kubeconfig",
+        "refresh",
+        "--for",
+        "jane",
+        "--readmit",
+        "--yes",
+    ])
+    .prints("its certificate was not signed by this");
 }
 
 #[test]

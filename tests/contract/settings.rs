@@ -226,7 +226,7 @@ fn instructions_that_others_can_change_are_refused_until_they_are_copied() {
         let why = format!("{at} can be changed by user 65534");
         let command = format!("cp -vt \"$(mktemp -d -p ~)\" -- {at}");
         let copy = format!(
-            "hint: copy it, check the copy (keys and CAs by fingerprints that came another way), and name that: {command}"
+            "hint: copy it, compare the copy with the original by digests or fingerprints that came another way, and name that: {command}"
         );
         crate::means::refused(&node, &[flag, at, "plan"], 5, &why).says(&copy);
         let home = node.root.with_file_name(format!("home{flag}"));

@@ -72,10 +72,10 @@ fn no_link_on_a_stick_is_followed() {
 
 #[test]
 fn the_hint_for_a_directory_on_a_stick_replaces_no_file_of_the_operator() {
-    let script = r#"rk ca rotate begin --out new --yes; cp -r new stick; mkdir stick/new/.ssh
+    let script = r#"rk ca rotate begin --out new --yes; cp -r new stick; mkdir stick/new/.ssh; touch stick/new/.git stick/new/HEAD
         refused 'is on a removable disk' ca rotate trust --from stick/new --yes
         eval "$(tr -s ' \n\\' ' ' <~/said | grep -o 'find .*+')"
-        [ ! -e ~/.ssh ]
+        [ ! -e ~/.ssh ]; [ "$(ls -A ~/tmp.*)" = "$(ls new)" ]
         rk ca rotate trust --from ~/tmp.* --yes"#;
     with_stick("ext4", script);
 }
@@ -594,7 +594,8 @@ fn no_run_begins_whose_records_could_not_be_read_again() {
             openssl req -new -key $name.key -subj /CN=cp1 | openssl x509 -req -CA ca.crt -CAkey ca.key -days 1 -extfile ~/names -out $name.crt
         done
         cp server.crt ~/before; refused 'would have more than 16 MiB' run --yes; cmp server.crt ~/before
-        rm $(find . -name '*.crt' -size +200k); rk run --yes; rk audit export --format csv | grep -q etcd-server"#;
+        until rk run --yes 2>~/said; do rm "$RESCUE_KIT_ROOT$(tr -s ' \n' ' ' <~/said | sed 's/.*the largest is //; s/ $//')"; done
+        rk audit export --format csv | grep -q etcd-server"#;
     with_stick("ext4", script);
 }
 
@@ -666,7 +667,7 @@ fn a_restore_can_be_limited_to_some_paths() {
         rk backup restore copies/* --only-path /etc/kubernetes/pki/apiserver.crt --only-path /etc/kubernetes/ssl/etcd/ --yes
         cd "$pki"; [ -s apiserver.crt ]; [ -s etcd/peer.crt ]; [ -s etcd/server.crt ]; [ ! -e apiserver.key ]; cd - >/dev/null
         rm "$pki"; set -- --profile kubeadm backup restore copies/* --sha256 "$(cat copies/* | sha256sum | cut -c-64)" --yes
-        refused 'leads out of the paths' "$@" --only-path /etc/kubernetes/pki/apiserver.key
+        refused 'leads out of the paths.*name the link and its target' "$@" --only-path /etc/kubernetes/pki/apiserver.key
         rk "$@" --only-path /etc/kubernetes/pki --only-path /etc/kubernetes/ssl
         [ -s "$pki/apiserver.key" ]"#;
     with_stick("ext4", script);
@@ -687,6 +688,7 @@ fn neither_dots_nor_a_link_above_the_named_paths_widen_a_restore() {
         rk backup create; rm "$top/manifests/evil.yaml" "$top/old" "$pki/etcd/peer.crt"
         rk backup restore state/roots/*/backups/* --only-path /etc/kubernetes/pki/etcd --yes 2>said
         tr -s ' \n' ' ' <said | grep 'evil.yaml is not restored'; [ -s "$pki/etcd/peer.crt" ]; [ ! -e "$top/manifests/evil.yaml" ]
+        refused 'may lead out.*name only paths' backup restore state/roots/*/backups/* --only-path /etc/kubernetes/old --yes
         cp -a root other; mv other/etc/kubernetes/* other/var/lib/kubelet/pki; rmdir other/etc/kubernetes; ln -s /var/lib/kubelet/pki other/etc/kubernetes
         mkdir copies; rk --root other backup create --to copies; rm -r "$top"
         refused 'lies or leads out of the paths' --profile kubeadm backup restore copies/* --sha256 "$(cat copies/* | sha256sum | cut -c-64)" --yes \
@@ -699,7 +701,8 @@ fn a_directory_above_the_named_paths_becomes_roots() {
     let script = r#"top=root/etc/kubernetes; mkdir copies; chmod 1777 $top; chmod 750 "$pki/etcd"; chown 998 $top "$pki/etcd"; rk backup create --to copies; rm -r $top
         rk --profile kubeadm backup restore copies/* --only-path /etc/kubernetes/pki --sha256 "$(cat copies/* | sha256sum | cut -c-64)" --yes
         [ "$(stat --format '%a %u' $top "$pki/etcd" | xargs)" = '755 0 750 998' ]
-        rm -r "$pki/etcd"; refused 'would lock its former users out' backup restore copies/* --only-path /etc/kubernetes/pki/etcd/ca.crt --yes"#;
+        rm -r "$pki/etcd"; set -- backup restore copies/* --only-path /etc/kubernetes/pki/etcd/ca.crt --yes
+        refused 'would lock its former users out.*name that directory' "$@"; rk "$@" --only-path /etc/kubernetes/pki/etcd; [ -s "$pki/etcd/ca.crt" ]"#;
     with_stick("ext4", script);
 }
 
@@ -715,6 +718,7 @@ fn a_restore_leaves_room_for_its_rollback() {
 fn a_copy_whose_former_files_are_back_is_not_resumed() {
     let script = r#"export RESCUE_KIT_STATE_DIR=$PWD/state; cp "$pki"/apiserver.* .; rk run --all --yes; sed -i '$d' state/roots/*/runs/*/journal.jsonl
         cp apiserver.* "$pki"; refused 'apiserver.*rollback.*--overwrite' resume --yes; refused 'abandon' resume --check
+        refused 'rollback.*--overwrite' run --all --yes; if grep 'rescue-kit resume' ~/said; then exit 1; fi
         cp -a root kept; cp -a state kept-state; rk rollback --overwrite --yes; rm -r root state; mv kept root; mv kept-state state
         rk runs abandon "$(ls state/roots/*/runs)" --yes; rk run --all --yes"#;
     with_stick("ext4", script);
@@ -877,7 +881,8 @@ fn a_large_certificate_file_of_an_account_is_not_listed() {
         chown 998 "$own"; said | grep 'has more than 128 KiB, and is not root'
         for _ in $(seq 400); do cat "$pki/front-proxy-ca.crt"; done >>"$pki/etcd/ca.crt"; chown 998 "$pki/etcd/ca.crt"; rk run --yes
         long=$(printf %0200d 0); mkdir "$pki/etcd/$long"; for name in $(seq 3000); do echo x >"$pki/etcd/$long/$long$name.crt"; done
-        size() { rk inspect --output json | wc -c; }; of_root=$(size); chown 998 "$pki/etcd"; [ $((3 * $(size))) -lt "$of_root" ]"#;
+        size() { rk inspect --output json | wc -c; }; of_root=$(size); chown 998 "$pki/etcd"; [ $((3 * $(size))) -lt "$of_root" ]
+        [ "$(said | grep -o 'further files of its account are left out' | wc -l)" = 1 ]"#;
     with_stick("ext4", script);
 }
 
@@ -1748,10 +1753,34 @@ fn the_former_ca_does_not_stay_as_the_issuer_of_the_new_one() {
 /// `sha256sum` prints an unknown flag as it is, and its escape sequences could show the digest that the operator expects.
 #[test]
 fn the_name_of_a_file_does_not_answer_for_the_digest_of_the_copies() {
-    let script = r#"rk ca rotate begin --out new --yes >said; command=$(grep sha256sum said); cd new
-        [ "$(eval "$command")" = "$(tail -n 1 ../said)  -" ]
-        touch -- "$(printf '%s\033[2K.crt' --)"
-        [ "$(eval "$command" 2>../errors)" != "$(tail -n 1 ../said)  -" ]; [ ! -s ../errors ]"#;
+    let script = r#"rk ca rotate begin --out new --yes >said; command=$(grep sha256sum said | sed s/DIR/new/)
+        eval "$command" >sum; [ "$(cat sum)" = "$(tail -n 1 said)  -" ]
+        touch "new/$(printf '%s\033[2K.crt' --)"
+        [ "$(eval "$command" 2>errors)" != "$(tail -n 1 said)  -" ]; [ ! -s errors ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn neither_the_owners_on_a_stick_nor_a_copy_hide_that_a_digest_is_needed() {
+    let script = r#"rk csr generate --all --only admin.conf --out stick/new; chmod 777 stick/; chown 1000 stick/new
+        set -- --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
+        refused 'may have added a request.*--sha256' csr sign stick/new "$@"
+        cp -r stick/new copy; rk csr sign copy "$@" 2>said; tr -s ' \n' ' ' <said | grep 'may have added a request.*--sha256'
+        refused 'does not have the given digest' csr sign copy "$@" --sha256 "$(sha256sum <said | cut -c-64)"
+        rk csr sign copy "$@" --again --sha256 "$(sha256sum <copy/manifest.json | cut -c-64)" 2>said; [ ! -s said ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_key_of_a_ca_that_lies_on_a_stick_in_clear_is_named() {
+    let script = r#"rk csr generate --all --only admin.conf --out new; cp "$pki/ca.key" stick
+        rk csr sign new --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key stick/ca.key --without-digest 2>said; grep encrypted said"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_relative_state_directory_does_not_seem_to_leave_the_root() {
+    let script = r"status=0; rk --state-dir ../state backup create || status=$?; [ $status = 2 ]; [ ! -e root/state ]";
     with_stick("ext4", script);
 }
 

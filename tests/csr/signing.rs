@@ -900,6 +900,86 @@ fn the_group_of_a_kubelet_is_no_name_of_its_host() {
     );
 }
 
+/// The node `cp1` asks as a worker, and the API server's certificate has its name.
+#[test]
+fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
+    let trip = Trip::generated("p256");
+    let id = "kubelet-client";
+    let asks_for = |usage: &str| {
+        plant_kubelet(&trip, "system:node:cp1", "system:nodes");
+        trip.forge(|manifest| {
+            manifest["profile"] = "kubeadm-worker".into();
+            let index = entry(manifest, id);
+            let entry = &mut manifest["requests"][index];
+            entry["sans"] = serde_json::json!(["dns:cp1", "ip:10.96.0.1"]);
+            entry["extended_usages"] = serde_json::json!([usage]);
+            entry["extensions"] = serde_json::json!(["2.5.29.15", "2.5.29.37", "2.5.29.17"]);
+        });
+        let wishes = [
+            "keyUsage=critical,digitalSignature",
+            &format!("extendedKeyUsage={usage}"),
+            "subjectAltName=DNS:cp1,IP:10.96.0.1",
+        ];
+        plant(&trip, id, "/O=system:nodes/CN=system:node:cp1", &wishes);
+    };
+    let worker = [
+        "--only",
+        id,
+        "--node",
+        "cp1",
+        "--profile",
+        "kubeadm-worker",
+        "--allow-usage",
+        "server auth",
+    ];
+    let allowing = |names| [&worker[..], &["--allow-name", names]].concat();
+    let stands_in = |names: &str| {
+        let why = "requests names with which it could stand in for the API server";
+        refused(
+            &trip,
+            &allowing("10.*"),
+            &format!("{id}.csr {why}: {names}"),
+            "leave that certificate out",
+        )
+    };
+    asks_for("serverAuth");
+    stands_in("cp1");
+    let of_server = trip.node.read("/etc/kubernetes/pki/apiserver.crt");
+    fs::write(trip.desk("apiserver.crt"), of_server).unwrap();
+    stands_in("10.96.0.1, cp1");
+    let both = [
+        &allowing("cp1")[..],
+        &["--allow-name", "10.96.0.1", "--check"],
+    ]
+    .concat();
+    trip.sign("ca", &both).exits(0);
+    asks_for("clientAuth");
+    trip.sign("ca", &allowing("10.*")).exits(0);
+}
+
+#[test]
+fn a_worker_does_not_fill_the_memory_of_the_signer_with_requests() {
+    let trip = Trip::generated("p256");
+    trip.forge(|manifest| {
+        manifest["profile"] = "kubeadm-worker".into();
+        let index = entry(manifest, "kubelet-client");
+        let own = manifest["requests"][index].clone();
+        for number in 0..64 {
+            let (mut more, id) = (own.clone(), format!("kubelet-{number}"));
+            more["file"] = format!("{id}.csr").into();
+            more["serves"] = serde_json::json!([id]);
+            more["id"] = id.into();
+            manifest["requests"].as_array_mut().unwrap().push(more);
+        }
+    });
+    refused(
+        &trip,
+        &["--node", "cp1", "--profile", "kubeadm-worker"],
+        "manifest.json names more than 64 requests",
+        "do not sign it",
+    );
+}
+
 #[test]
 fn what_changed_after_the_question_is_not_signed() {
     let trip = Trip::generated("p256");

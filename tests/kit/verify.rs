@@ -34,11 +34,12 @@ fn a_kit_verifies_itself_without_arguments() {
         .prints("the running program is the one in the kit");
     // A copy of the binary on the node verifies the stick.
     let readme = fs::read_to_string(bench.path("kit/README.txt")).unwrap();
-    let install = "install -m 755 rescue-kit /usr/local/sbin/";
+    let install = "install -m 755 KIT/rescue-kit /usr/local/sbin/";
     assert!(readme.contains(install));
     fs::create_dir(bench.path("bin")).unwrap();
     let install = install.replace("/usr/local/sbin", &bench.text("bin"));
-    other("sh", &["-c", &install], &bench.path("kit")).exits(0);
+    let install = install.replace("KIT", &bench.text("kit"));
+    other("sh", &["-c", &install], Path::new("/")).exits(0);
     other(
         bench.path("bin/rescue-kit"),
         &["kit", "verify", "."],

@@ -134,3 +134,45 @@ fn q_a_controller_manager_that_could_not_read_its_key_again_is_not_stopped() {
     lab.rescue("cp1");
     lab.assert_recovered("cp1");
 }
+
+/// Mounts a file system at a path with a no-break space, as any user can with FUSE.
+const ODD_MOUNT: &str = "mkdir -p '/mnt/my\u{a0}files' && mount -t tmpfs none /mnt/my*files";
+
+#[test]
+fn q_a_full_run_and_a_mount_that_the_kubelet_cannot_read_are_named_first() {
+    let lab = ControlPlane::one();
+    lab.lab("expire", &[]);
+    lab.shell("cp1", ODD_MOUNT);
+    let (inspected, refused) = told(&lab);
+    let mount = "the kubelet cannot read the table of mounts";
+    inspected.exits(3).says(&format!("cause: {mount}"));
+    refused.exits(5).says(mount).says("/mnt/my");
+    let fill = "umount /mnt/my*files; mount -o remount,size=16m /run; ! cat /dev/zero >/run/filled";
+    lab.shell("cp1", fill);
+    let (inspected, refused) = told(&lab);
+    inspected.exits(3).says("cause: /run is full");
+    refused.exits(5).says("RK0025 /run is full");
+    lab.shell("cp1", ODD_MOUNT);
+    lab.kit("cp1", &["run", "--yes", "--restart", "never"]).ok();
+    lab.lab("power-cycle", &[]);
+    lab.lab("wait", &[]);
+    lab.kit("cp1", &["verify"]).ok();
+}
+
+#[test]
+fn q_a_mount_that_appears_during_the_run_is_named() {
+    let lab = ControlPlane::one();
+    let unit = "/run/systemd/system/kubelet.service.d";
+    let prepare = format!(
+        "mkdir -p {unit}; echo \"{ODD_MOUNT}\" >/run/mounts
+        printf '[Service]\\nExecStartPre=/bin/sh -c \"sh /run/mounts; : >/run/mounts\"\\n' >{unit}/mount.conf; systemctl daemon-reload"
+    );
+    lab.shell("cp1", &prepare);
+    let run = lab.kit("cp1", &["run", "--all", "--yes", "--restart", "always"]);
+    run.exits(7)
+        .says("the kubelet cannot read the table of mounts")
+        .says("rescue-kit resume");
+    lab.shell("cp1", "umount /mnt/my*files");
+    lab.kit("cp1", &["resume", "--yes"]).exits(0);
+    lab.assert_recovered("cp1");
+}

@@ -17,7 +17,7 @@ use crate::node::inventory::{Inventory, Scope};
 use crate::node::live_state::{Check, CheckKind};
 use crate::node::location::{Observed, Place};
 use crate::ops::copies::CopyError;
-use crate::ops::failure::RescueError;
+use crate::ops::failure::{RescueError, Unnamed};
 use crate::ops::origin::Kind;
 use crate::ops::outage::Outage;
 use crate::pki::approval::ApprovalError;
@@ -65,6 +65,8 @@ fn reached_by(error: &RescueError) -> Option<&'static str> {
         RescueError::Stopped { .. } => "every_signal_stops_a_run_before_its_first_change",
         RescueError::Store(_) => "a_read_only_directory_is_refused_before_any_change",
         RescueError::Stuck { .. } => "a_rollback_that_fails_twice_names_the_next_command",
+        RescueError::TooLarge { .. } => "no_run_begins_whose_records_could_not_be_read_again",
+        RescueError::Unnamed { .. } => "a_restore_can_be_limited_to_some_paths",
         RescueError::Unapproved { .. } | RescueError::Unsigned { .. } => {
             "a_second_person_approves_a_plan_by_signing_it"
         },
@@ -219,6 +221,13 @@ fn errors() -> Vec<RescueError> {
             run: run(),
             source: silent(),
             remedy: Box::new(Remedy::from("rescue-kit inspect")),
+        },
+        RescueError::TooLarge {
+            largest: Some("/etc/kubernetes/pki/etcd/peer.crt".into()),
+        },
+        RescueError::Unnamed {
+            path: "/etc/kubernetes/pki".into(),
+            why: Unnamed::Link("ssl".to_owned()),
         },
         RescueError::Unsigned {
             kind: Kind::Plan,

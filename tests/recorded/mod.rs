@@ -33,7 +33,7 @@ use crate::host::fs::{Disk, Rights};
 use crate::node::inventory::Inventory;
 use crate::node::live_state::{Check, CheckKind, Member, Obstacle, ObstacleKind, Outcome};
 use crate::node::location::Observed;
-use crate::node::profile::Profile;
+use crate::node::profile::{Profile, RestartKind};
 use crate::observe::clients::{Access, Login};
 use crate::plan::{self, Policy, Refusals};
 use crate::report;
@@ -308,6 +308,17 @@ fn nothing_is_restarted_while_a_certificate_is_left_out_that_the_proof_needs() {
         let plan = plan::plan(&seen, &profile(&seen), &policy).unwrap();
         assert_eq!(plan.phases.converge.is_empty(), !restarts, "{skip}");
     }
+}
+
+#[test]
+fn a_plan_shows_the_program_that_a_layout_names() {
+    let seen = recorded("live-units-dead");
+    let mut profile = profile(&seen);
+    let command = ["/bin/cp", "ca key", "/mnt"].map(str::to_owned);
+    profile.consumer.last_mut().unwrap().restart = RestartKind::Command(command.to_vec());
+    let text = planned("command", &seen, &profile, &Policy::default());
+    let words: Vec<&str> = text.split_whitespace().collect();
+    assert!(words.join(" ").contains("/bin/cp 'ca key' /mnt"), "{text}");
 }
 
 /// Its server would get any file that it names as the token, and could claim to have revoked an access.

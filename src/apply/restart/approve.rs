@@ -159,7 +159,12 @@ fn why_not(request: &Value, typed: &NamedRequest, of_control_planes: &[San]) -> 
     if let Some(other) = names.iter().find(|name| !typed.names.contains(name)) {
         return Some(format!("it also asks for {other}"));
     }
-    let is_taken = |name: &&San| of_control_planes.iter().any(|own| own.covers(name));
+    let is_local = |name: &San| match name {
+        San::Ip(address) => address.is_loopback(),
+        other => San::Dns("localhost".to_owned()).covers(other),
+    };
+    let is_taken =
+        |name: &&San| is_local(name) || of_control_planes.iter().any(|own| own.covers(name));
     // Also those that were only typed: with the address of a control plane, the node is one, whose name it may ask for alone.
     let taken = names.iter().chain(&typed.names).find(is_taken)?;
     Some(format!(
@@ -201,6 +206,8 @@ mod tests {
         assert_eq!([why("w1"), why("IP:10.0.0.2")], [None, None]);
         for name in [
             "API.lab",
+            "localhost",
+            "IP:127.0.0.1",
             "api.lab.",
             "*.lab",
             "a.apps.lab",
@@ -238,6 +245,20 @@ mod tests {
         assert_eq!(why("w1,10.0.0.2"), None);
         assert_eq!(why("w1,10.0.0.1").unwrap(), "it also asks for 10.0.0.2");
         assert_eq!(why("w2,w1,10.0.0.2").unwrap(), "w1 made it, not w2");
+    }
+
+    #[test]
+    fn the_name_of_a_node_is_no_address() {
+        let mut request = serving::tests::request("10.0.0.2", None, "w1");
+        let address = San::parse("10.0.0.2").unwrap();
+        let text = serving::tests::text("system:node:10.0.0.2", "system:nodes", &[address]);
+        request["spec"]["request"] = STANDARD.encode(text).into();
+        let why = |typed: &str| {
+            let text = format!("00000000-0000-0000-0000-000000000000=10.0.0.2,{typed}");
+            why_not(&request, &NamedRequest::parse(&text).unwrap(), &[])
+        };
+        assert_eq!(why("10.0.0.3").unwrap(), "it also asks for 10.0.0.2");
+        assert_eq!(why("10.0.0.2"), None);
     }
 
     #[test]

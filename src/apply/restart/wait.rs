@@ -6,8 +6,10 @@ use crate::apply::Event;
 use crate::apply::restart::patience::{Early, Patience};
 use crate::apply::restart::{ConvergeError, GateError, ProcessController};
 use crate::host::clock;
+use crate::node::live_state::Obstacle;
 use crate::node::profile::Consumer;
 use crate::observe::clients::with_causes;
+use crate::observe::live::obstacles;
 
 /// How often to tell what is awaited, so that a log has a line at least every ten seconds.
 const TELL: Duration = Duration::from_secs(9);
@@ -62,7 +64,7 @@ impl ProcessController<'_> {
         let mut told = begun;
         let mut patience = Patience::new(self, wait.consumer);
         let failed = |why| Stopped::Failed {
-            why,
+            why: self.cause(wait, why),
             after: begun.elapsed(),
         };
         let answer = clock::retry(wait.by, wait.every, || {
@@ -88,5 +90,14 @@ impl ProcessController<'_> {
             Err(why)
         });
         answer.unwrap_or_else(|why| Err(failed(why)))
+    }
+
+    /// What a user did to the node since the plan explains more than the silence of a component.
+    fn cause(&self, wait: &Wait, why: GateError) -> GateError {
+        let obstacles = wait.consumer.map(|_| obstacles::of_host(&self.access()));
+        match obstacles.into_iter().flatten().next() {
+            Some(Obstacle { text, hint, .. }) => GateError::Refused { text, hint },
+            None => why,
+        }
     }
 }

@@ -7,7 +7,7 @@ pub mod rotation;
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::cli::error::{Failure, meant};
@@ -51,6 +51,11 @@ pub fn choice(global: &Global) -> Result<Choice, Failure> {
         .then(|| links::below(&root, &global.state_dir))
         .flatten();
     let state_dir = inside.as_deref().unwrap_or(&global.state_dir);
+    let mut parts = global.state_dir.components();
+    if global.state_dir.is_relative() && parts.any(|part| part == Component::ParentDir) {
+        let text = "a relative --state-dir begins at the root of the node, and cannot have `..`";
+        return Err(Failure::usage(text.to_owned(), "name an absolute path"));
+    }
     if let Some(stated) = stated
         && live
         && stated.since(system).abs() > 300
@@ -595,7 +600,7 @@ pub fn foreign(path: &Path) -> Result<Option<String>, StoreError> {
 
 fn name_a_copy(command: &str, text: String) -> Failure {
     let hint = format!(
-        "copy it, check the copy (keys and CAs by fingerprints that came another way), and name that: {command}"
+        "copy it, compare the copy with the original by digests or fingerprints that came another way, and name that: {command}"
     );
     Failure::new(Exit::Refused, text, hint)
 }
@@ -612,11 +617,15 @@ fn refuse_disguised(root: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The command that copies a file, or the regular files of a directory, into a new directory, where they replace none of the operator's.
+/// The command that copies a file, or the certificates and keys of a directory, into a new directory, where they replace none of the
+/// operator's. Other files, such as `.git`, can have his shell's prompt run a program.
 pub fn copy(path: &Path) -> String {
     let name = quoted_path(path);
     if path.is_dir() {
-        format!("find {name} -maxdepth 1 -type f -exec cp -vt \"$(mktemp -d -p ~)\" {{}} +")
+        let names = "'(' -name '*.crt' -o -name '*.key' -o -name '*.pub' ')'";
+        format!(
+            "find {name} -maxdepth 1 -type f -size -1024k {names} -exec cp -vt \"$(mktemp -d -p ~)\" {{}} +"
+        )
     } else {
         format!("cp -vt \"$(mktemp -d -p ~)\" -- {name}")
     }

@@ -12,8 +12,10 @@ use crate::pki::cert::Cert;
 use crate::pki::crypto;
 use crate::pki::issue::Authority;
 use crate::pki::key::PrivateKey;
-use crate::pki::name::quoted_path;
+use crate::pki::name::{printable, quoted_path};
 use crate::pki::pem;
+use crate::pki::san::San;
+use crate::report::text::labelled;
 
 pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Failure> {
     let unusable = |error: &dyn std::error::Error, hint: &str| {
@@ -61,6 +63,16 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
     })
 }
 
+/// The names in the certificate that this CA gave the API server. On a control plane, it lies beside that of the CA; elsewhere there are none.
+pub(super) fn names_of_api_server(path: &Path, ca: &Cert) -> Vec<San> {
+    let text = config::bounded(&path.with_file_name("apiserver.crt"), 1 << 20).ok();
+    let certs = text
+        .and_then(|text| Cert::all_from_pem(&text).ok())
+        .unwrap_or_default();
+    let own = certs.first().filter(|cert| cert.issuer == ca.subject);
+    own.map(|cert| cert.sans.clone()).unwrap_or_default()
+}
+
 /// In `/mnt/disk/etc/...`, a link of that node could lead to the CA of this machine.
 fn refuse_link_out_of_tree(path: &Path) -> Result<(), Failure> {
     config::links::refuse_too_deep(path)?;
@@ -84,6 +96,17 @@ fn refuse_link_out_of_tree(path: &Path) -> Result<(), Failure> {
         text,
         "name the key by a path without that link: --ca-key FILE",
     ))
+}
+
+fn warn_of_clear_key(path: &Path) -> Result<(), Failure> {
+    if !secret::is_open(path)
+        && let Some(place) = config::foreign(path)?
+    {
+        let text =
+            format!("{place}, and is not encrypted: whoever can read it there has the CA's key");
+        terminal::stderr(&labelled("warning:", "warning:", &printable(&text)));
+    }
+    Ok(())
 }
 
 fn key(context: &Context, args: &Sign) -> Result<PrivateKey, Failure> {
@@ -111,6 +134,7 @@ fn key(context: &Context, args: &Sign) -> Result<PrivateKey, Failure> {
         .iter()
         .find(|block| block.tag == "ENCRYPTED PRIVATE KEY")
     else {
+        warn_of_clear_key(path)?;
         return PrivateKey::from_blocks(&blocks).map_err(|error| {
             let hint = format!(
                 "openssl pkey -in {} | rescue-kit csr sign --ca-key - ...",

@@ -284,7 +284,8 @@ fn warn(answers: &install::Answers) {
 
 fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
     let now = config::stated(context.global)?.unwrap_or_else(clock::system_now);
-    let terms = Terms {
+    let mut terms = Terms {
+        of_api_server: Vec::new(),
         names: args.allow_name.clone(),
         subjects: args.allow_subject.clone(),
         usages: args
@@ -308,6 +309,7 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
     let authority = key::authority(context, args)?;
     let asks = !context.global.check && !context.global.yes && context.can_ask();
     let ca = &authority.cert;
+    terms.of_api_server = key::names_of_api_server(&args.ca_cert, ca);
     if now > ca.not_after || now < ca.not_before {
         let text = format!(
             "{} is valid from {} to {}, not now",
@@ -345,6 +347,7 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
         refuse_unproved(args)?;
     }
     let seen = sign_folder(&signing, &args.folder)?;
+    warn_of_copy(context, args, &seen);
     if !asks || seen.count(State::Acceptable) == 0 {
         return report(context, &authority, &seen, args);
     }
@@ -404,20 +407,30 @@ fn refuse_unproved(args: &Sign) -> Result<(), Failure> {
             None => Ok(()),
         };
     }
+    // First, because whoever had a stick chooses its owners, and so the errors of opening it.
+    if let Some(place) = config::foreign(&args.folder)? {
+        return refusal(place);
+    }
     // A stick can be mounted as the folder of one node.
     let device = |path: &Path| path.symlink_metadata().map(|meta| meta.dev()).ok();
     let names = RunDir::on_host(&args.folder)?.list("")?.into_iter();
     let inside = names.map(|name| args.folder.join(name));
     let own = device(&args.folder);
-    for folder in inside
-        .filter(|path| device(path) != own)
-        .chain([args.folder.clone()])
-    {
+    for folder in inside.filter(|path| device(path) != own) {
         if let Some(place) = config::foreign(&folder)? {
             return refusal(place);
         }
     }
     Ok(())
+}
+
+/// Nothing shows whether a folder on this machine's own disk was copied from a stick.
+fn warn_of_copy(context: &Context, args: &Sign, seen: &Signed) {
+    let is_taken = seen.count(State::Signed) + seen.count(State::Acceptable) > 0;
+    if is_taken && args.sha256.is_empty() && !args.without_digest && !context.json() {
+        let text = "if others had this folder on its way, they may have added a request; then hand no certificate out before this command has passed with the digest that `csr generate` printed: --sha256 DIGEST";
+        stderr(&labelled("warning:", "warning:", text));
+    }
 }
 
 /// Prints the result. Fails if a request was refused.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::diagnose::ca_generations::{Generations, Position};
 use crate::diagnose::defect::{self, Defect, RenewBefore};
-use crate::diagnose::remedy::Remedy;
+use crate::diagnose::remedy::{COPY_CA, Remedy};
 use crate::node::facts::{CHANGEABLE, Fact};
 use crate::node::inventory::{
     AuthorityState, CredentialState, Found, FoundKind, Inventory, KeyPairState, Placement, Scope,
@@ -90,6 +90,9 @@ pub enum Code {
     /// A component exits at its start, and certificates are not the reason.
     #[serde(rename = "RK0024")]
     Exits,
+    /// `/run` is full, or the kubelet cannot read the table of mounts.
+    #[serde(rename = "RK0025")]
+    Host,
     /// A run stopped half-way. No other run may begin before it is finished or rolled back.
     #[serde(rename = "RK0022")]
     Unfinished,
@@ -316,6 +319,7 @@ fn class(code: Code) -> u8 {
     match code {
         Code::Unfinished | Code::Clock => 0,
         Code::Disk
+        | Code::Host
         | Code::Systemd
         | Code::Runtime
         | Code::Manifest
@@ -524,7 +528,11 @@ fn certificate_source(authority: &AuthorityState, inventory: &Inventory) -> Reme
         Some(path) if matches!(inventory.scope, Scope::Secrets | Scope::Files) => format!(
             "take it out of {}{}, where it is the base64 behind certificate-authority-data",
             path.display(),
-            if inventory.scope == Scope::Files { " of the copy" } else { "" }
+            if inventory.scope == Scope::Files {
+                " of the copy"
+            } else {
+                ""
+            }
         )
         .into(),
         Some(path) => format!(
@@ -533,10 +541,7 @@ fn certificate_source(authority: &AuthorityState, inventory: &Inventory) -> Reme
             quoted_path(path)
         )
         .into(),
-        None => {
-            "as the owner of its directory, copy it from another node of the same kind, and compare its sha256sum, or take it from a backup: rescue-kit backup list"
-                .into()
-        },
+        None => COPY_CA.into(),
     }
 }
 
@@ -842,7 +847,7 @@ fn found_expired(found: &Found, subject: &str, defect: &Defect, now: Utc) -> Opt
         ),
         FoundKind::Kubeconfig => (
             Severity::Warning,
-            "this kubeconfig is a copy; update it after the rescue, in the home of a user with --for USER: rescue-kit kubeconfig refresh",
+            "this kubeconfig is a copy; update it after the rescue, with --for USER for another administrator: rescue-kit kubeconfig refresh",
         ),
         FoundKind::Bundle | FoundKind::Certificate => (
             Severity::Warning,

@@ -14,6 +14,7 @@ impl Finding {
     pub fn of_obstacle(obstacle: &Obstacle) -> Self {
         let code = match obstacle.kind {
             ObstacleKind::Disk => Code::Disk,
+            ObstacleKind::Host => Code::Host,
             ObstacleKind::Systemd => Code::Systemd,
             ObstacleKind::Runtime => Code::Runtime,
             ObstacleKind::Manifest => Code::Manifest,

@@ -183,7 +183,9 @@ pub fn open_confined(path: &Path) -> Result<File, StoreError> {
         retry(|| rustix::fs::open(path, flags, Mode::empty()))
     } else {
         match Disk::open(Path::new("/"))?.entry(&Place::File(absolute(path)?))? {
-            Observed::Present(at) => open_noatime(at.directory.as_fd(), &at.name, OFlags::empty()),
+            Observed::Present(entry) => entry
+                .open(|at, name| open_noatime(at, name, OFlags::empty()))
+                .map(|(file, _)| file),
             Observed::Absent => Err(Errno::NOENT),
             Observed::Unknown(why) => {
                 return Err(StoreError::Refused {

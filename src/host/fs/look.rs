@@ -1,8 +1,8 @@
 //! Reads files, links and directories without blocking and without changing access times.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::os::fd::{AsFd, OwnedFd};
+use std::ffi::{OsStr, OsString};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Dir, FileType, OFlags, Stat};
@@ -32,11 +32,16 @@ pub(super) struct DirEntry {
 }
 
 impl DirEntry {
-    /// The status of a file that was opened by this name. A user may have mounted another one there since the name was checked.
-    fn stat_of(&self, opened: &OwnedFd) -> Result<Stat, Errno> {
-        let stat = rustix::fs::fstat(opened)?;
-        let is_checked = self.stat.is_some_and(|seen| seen.st_dev == stat.st_dev);
-        is_checked.then_some(stat).ok_or(ESCAPES)
+    /// Opens the name once more. Fails if a user has mounted something else there since it was checked.
+    pub(super) fn open(
+        &self,
+        by: impl FnOnce(BorrowedFd<'_>, &OsStr) -> Result<OwnedFd, Errno>,
+    ) -> Result<(OwnedFd, Stat), Errno> {
+        let seen = self.stat.ok_or(Errno::NOENT)?;
+        let opened = by(self.directory.as_fd(), &self.name)?;
+        let stat = rustix::fs::fstat(&opened)?;
+        let is_checked = seen.st_dev == stat.st_dev;
+        is_checked.then_some((opened, stat)).ok_or(ESCAPES)
     }
 }
 
@@ -60,8 +65,7 @@ pub(super) fn read(entry: &DirEntry, limit: u64) -> Result<Observed<(Version, Bl
 }
 
 fn read_file(entry: &DirEntry, limit: u64) -> Result<Observed<(Version, Blob)>, Errno> {
-    let file = open_regular(entry.directory.as_fd(), &entry.name)?;
-    let stat = entry.stat_of(&file)?;
+    let (file, stat) = entry.open(open_regular)?;
     if file_type(&stat) != FileType::RegularFile {
         return Ok(Observed::Unknown(describe(file_type(&stat)).to_owned()));
     }
@@ -84,8 +88,7 @@ fn read_file(entry: &DirEntry, limit: u64) -> Result<Observed<(Version, Blob)>, 
 
 /// Reads an empty directory, which can be replaced and restored like a file. Any other directory is `Unknown`.
 fn read_directory(entry: &DirEntry) -> Result<Observed<(Version, Blob)>, Errno> {
-    let directory = open_noatime(entry.directory.as_fd(), &entry.name, OFlags::DIRECTORY)?;
-    let stat = entry.stat_of(&directory)?;
+    let (directory, stat) = entry.open(|at, name| open_noatime(at, name, OFlags::DIRECTORY))?;
     for entry in Dir::read_from(&directory)? {
         let entry = entry?;
         if !matches!(entry.file_name().to_bytes(), b"." | b"..") {
@@ -109,7 +112,7 @@ fn read_directory(entry: &DirEntry) -> Result<Observed<(Version, Blob)>, Errno> 
 
 fn read_link_at(entry: &DirEntry) -> Result<Observed<(Version, Blob)>, Errno> {
     // Owner and target come from one handle, because the name may be exchanged at any time.
-    let (link, stat) = walk::entry(entry.directory.as_fd(), &entry.name)?;
+    let (link, stat) = entry.open(|at, name| Ok(walk::entry(at, name)?.0))?;
     let target = read_link(link.as_fd(), "".as_ref())?;
     let blob = Blob::Link(target.clone());
     let version = Version {

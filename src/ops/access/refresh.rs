@@ -83,6 +83,14 @@ pub enum Deed<'a> {
     Write(&'a RunOptions<'a>),
 }
 
+/// Whose copies are updated, besides root's.
+#[derive(Clone, Copy)]
+pub struct Users<'a> {
+    pub names: &'a [String],
+    /// Those of them who get the new credential also for one of a former CA. The rotation may have been made to lock the others out.
+    pub readmitted: &'a [String],
+}
+
 /// A copy that has to be updated.
 struct Due {
     at: PathBuf,
@@ -90,12 +98,13 @@ struct Due {
     old: Blob,
     new: Blob,
     summary: CertSummary,
+    is_of_former_ca: bool,
 }
 
 /// Copies client certificate, key and CA from the administrator's kubeconfig into the kubeconfigs of root and of `users`. All
 /// other bytes stay. The old file is kept beside the new one, readable for its owner only. If a copy cannot be written, its
 /// state says so.
-pub fn refresh(target: &Target, users: &[String], deed: Deed) -> Result<Refreshed, AccessError> {
+pub fn refresh(target: &Target, users: Users, deed: Deed) -> Result<Refreshed, AccessError> {
     let inventory = target.observe(false, Depth::Running)?;
     let path = admin_kubeconfig(target, &inventory)?;
     let refused =
@@ -118,7 +127,7 @@ pub fn refresh(target: &Target, users: &[String], deed: Deed) -> Result<Refreshe
         run: None,
         inventory,
     };
-    let homes = homes(target, users)?;
+    let homes = homes(target, users.names)?;
     let mut run = match deed {
         Deed::Look => None,
         Deed::Write(options) => {
@@ -129,7 +138,9 @@ pub fn refresh(target: &Target, users: &[String], deed: Deed) -> Result<Refreshe
         },
     };
     for (user, home) in homes {
-        let copied = refresh_one(target, &source, &user, &home, run.as_mut(), &mut done)?;
+        let is_readmitted = user == "root" || users.readmitted.contains(&user);
+        let owner = (user.as_str(), is_readmitted);
+        let copied = refresh_one(target, &source, owner, &home, run.as_mut(), &mut done)?;
         done.copies.push(copied);
     }
     if let (Some(mut run), Some(name), Deed::Write(options)) = (run, &done.run, deed) {
@@ -189,7 +200,7 @@ fn unrecorded(run: &str, error: RunError) -> RescueError {
 fn refresh_one(
     target: &Target,
     source: &Login,
-    user: &str,
+    (user, is_readmitted): (&str, bool),
     home: &Path,
     run: Option<&mut Run>,
     done: &mut Refreshed,
@@ -208,6 +219,11 @@ fn refresh_one(
     let judged = judge(target, source, home, &path, done);
     let unreadable = |error: StoreError| Err((CopyState::LeftAlone, with_causes(&error)));
     let due = match judged.unwrap_or_else(unreadable) {
+        Ok(due) if due.is_of_former_ca && !is_readmitted => {
+            copied.state = CopyState::LeftAlone;
+            copied.why.push_str("a former CA signed its certificate; only if this user shall be an administrator after the rotation, too: --readmit");
+            return Ok(copied);
+        },
         Ok(due) => due,
         Err((state, why)) => {
             (copied.state, copied.why) = (state, why);
@@ -298,6 +314,7 @@ fn judge(
             old: Blob::File(text),
             new,
             summary: CertSummary::of(&id, &leaf),
+            is_of_former_ca: !is_of_present_ca(target, done, &leaf),
         }),
         Err(error) => Err((CopyState::LeftAlone, error.to_string())),
     })
@@ -457,7 +474,7 @@ fn compare(
         return Err(CopyError::OtherCluster);
     }
     // Anybody can write a certificate with the administrator's name.
-    if !is_of_cluster(target, done, &old)? {
+    if !is_of_present_ca(target, done, &old) && !is_recorded(target, &old)? {
         return Err(CopyError::OtherSigner);
     }
     // Write the key only into a file that already has a key. A certificate alone is public.
@@ -487,8 +504,8 @@ fn compare(
     })
 }
 
-/// Whether the CA of the administrators signed the certificate, or an earlier run found it as theirs. Its dates do not matter.
-fn is_of_cluster(target: &Target, done: &Refreshed, cert: &Cert) -> Result<bool, StoreError> {
+/// Whether the CA of the administrators signed the certificate. Its dates do not matter.
+fn is_of_present_ca(target: &Target, done: &Refreshed, cert: &Cert) -> bool {
     let admins = target.profile.admin.iter();
     let signers: Vec<&String> = admins
         .filter_map(|id| Some(&target.profile.credential.get(id)?.signer))
@@ -497,15 +514,17 @@ fn is_of_cluster(target: &Target, done: &Refreshed, cert: &Cert) -> Result<bool,
     let chains = authorities.filter(|known| signers.iter().any(|id| known.is(id)));
     let mut known = chains.filter_map(|known| known.chain.present()).flatten();
     // During a rotation, the file has the former CA, too.
-    if known.any(|ca| {
+    known.any(|ca| {
         [cert, &done.leaf]
             .iter()
             .all(|leaf| crypto::verify(leaf, ca).is_ok())
-    }) {
-        return Ok(true);
-    }
-    // The signature of a former CA proves nothing: it may have been replaced because its key leaked.
-    let is_recorded = |before: &Inventory| {
+    })
+}
+
+/// Whether an earlier run found the certificate as the administrator's. The signature of a former CA proves nothing: it may have been
+/// replaced because its key leaked.
+fn is_recorded(target: &Target, cert: &Cert) -> Result<bool, StoreError> {
+    let has_it = |before: &Inventory| {
         let mut admins = target.profile.admin.iter();
         let is_it = |admin: &CredentialState| admin.cert() == Some(cert) && !admin.may_be_planted;
         admins.any(|id| before.credential(id).is_some_and(is_it))
@@ -519,7 +538,7 @@ fn is_of_cluster(target: &Target, done: &Refreshed, cert: &Cert) -> Result<bool,
             continue;
         };
         // With `--state-dir`, there can be runs of other clusters.
-        if is_recorded(&before) && !observe::is_other_machine(&target.disk, before.node.id)? {
+        if has_it(&before) && !observe::is_other_machine(&target.disk, before.node.id)? {
             return Ok(true);
         }
     }

@@ -34,6 +34,9 @@ const SKEW: i64 = 600;
 /// How many requests outside of the manifest are named. One node must not be able to fill the answer for all.
 const MOST_UNNAMED: usize = 10;
 
+/// How many requests a worker, an etcd machine or a tenant may bring. All of a folder are in memory at once.
+const MOST_REQUESTS: usize = 64;
+
 const ASK_AGAIN: &str = "ask for the folder again";
 const ASK_NODE_AGAIN: &str = "run this on the node again: rescue-kit csr generate --out -";
 const COPY_AGAIN: &str = "copy the folder again from where it was made";
@@ -240,6 +243,9 @@ impl Signing<'_> {
         {
             let why = format!("is from the node `{}` instead of `{node}`", word(claimed));
             return refuse(&why, "do not sign it; ask who made it");
+        }
+        if is_limited(self.profile) && manifest.requests.len() > MOST_REQUESTS {
+            return refuse(&format!("names more than {MOST_REQUESTS} requests"), DO_NOT);
         }
         let names = match files.names() {
             Ok(names) => names.into_iter().collect(),

@@ -9,6 +9,7 @@ use crate::node::template;
 use crate::pki::cert_template::Usage;
 use crate::pki::csr::Request;
 use crate::pki::name::{printable, word};
+use crate::pki::san::San;
 use crate::plan::csr_folder::{Asks, Entry};
 
 /// The beginning of a kubelet's user name, and of no other.
@@ -39,6 +40,8 @@ pub struct Terms {
     pub usages: Vec<Usage>,
     /// User names and groups to allow besides those in the profile.
     pub subjects: Vec<String>,
+    /// The names in the API server's certificate, if the signer has it.
+    pub of_api_server: Vec<San>,
 }
 
 /// The node that a request is from.
@@ -53,6 +56,8 @@ pub enum Asker<'a> {
 /// Why a request is not signed. Its text follows the file's name.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Refusal {
+    /// A worker requests a server certificate for these names, which are or may be those of the API server.
+    ApiServer(Vec<String>),
     /// It requests a CA certificate.
     Authority,
     /// A worker requests these extensions, which nothing here checks.
@@ -108,6 +113,10 @@ impl Terms {
         match self.foreign_subjects(&asks, entry, profile, node) {
             names if names.is_empty() => {},
             names => found.push(Refusal::Subject(names)),
+        }
+        match self.names_of_api_server(&asks, entry, profile) {
+            names if names.is_empty() => {},
+            names => found.push(Refusal::ApiServer(names)),
         }
         match self.foreign_names(&asks, entry, profile, node) {
             names if names.is_empty() => {},
@@ -174,6 +183,39 @@ impl Terms {
         foreign
             .filter(|name| !self.subjects.contains(name))
             .cloned()
+            .collect()
+    }
+
+    /// The names in a worker's server certificate by which clients may know the API server. A worker chooses its name when it joins, and a
+    /// pattern for the addresses of workers can match those of control planes.
+    fn names_of_api_server(&self, asks: &Asks, entry: &Entry, profile: &Profile) -> Vec<String> {
+        let is_client = |usage: &String| usage == Usage::ClientAuth.rfc_name();
+        let usages = &asks.extended_usages;
+        if !profile.admin.is_empty() || !usages.is_empty() && usages.iter().all(is_client) {
+            return Vec::new();
+        }
+        let is_taken = |name: &San| match self.of_api_server.as_slice() {
+            // Only the operator can tell then.
+            [] => {
+                entry.id.starts_with("kubelet")
+                    && !self
+                        .names
+                        .iter()
+                        .any(|pattern| matches(pattern, &name.to_string()))
+            },
+            known => known.iter().any(|own| own.covers(name) || name.covers(own)),
+        };
+        let common = asks.common_name.iter().filter(|name| !name.contains(':'));
+        let names = common
+            .map(|name| San::Dns(name.clone()))
+            .chain(asks.sans.iter().cloned());
+        let taken: BTreeSet<String> = names
+            .filter(is_taken)
+            .map(|name| name.to_string())
+            .collect();
+        taken
+            .into_iter()
+            .filter(|name| !self.names.contains(name))
             .collect()
     }
 
@@ -339,6 +381,13 @@ impl fmt::Display for Refusal {
             all => format!("{all:.MOST_SHOWN$}..."),
         };
         match self {
+            Self::ApiServer(names) => {
+                write!(
+                    f,
+                    "requests names with which it could stand in for the API server: {}",
+                    shown(names)
+                )
+            },
             Self::Authority => f.write_str("requests a CA certificate (CA:TRUE)"),
             Self::Extensions(ids) => {
                 write!(
@@ -385,6 +434,9 @@ impl fmt::Display for Refusal {
 impl Refusal {
     pub fn hint(&self) -> &'static str {
         match self {
+            Self::ApiServer(_) => {
+                "leave that certificate out: --only kubelet-client; only if no client knows the API server by such a name, allow it without a star: --allow-name NAME"
+            },
             Self::Authority | Self::Extensions(_) | Self::Malformed(_) => {
                 "do not sign it; ask who made it"
             },

@@ -107,13 +107,12 @@ impl Disk {
             times,
         };
         let made = draft.make(new).and_then(|()| draft.put_in_place());
-        if let Err(error) = made {
+        let made = made.inspect_err(|_| {
             // Ignore an error: the journal has the name, so that a later run removes the file.
             let _ = remove_name(&entry, OsStr::new(temp));
-            return Err(error);
-        }
+        })?;
         sync_directory(entry.directory.as_fd(), &entry.path)?;
-        draft.read_again()
+        draft.read_again(made)
     }
 
     /// In a copied tree, a file in the directory of a user belongs to that user, whatever the tree's journals and backups say: the
@@ -314,10 +313,13 @@ impl Draft<'_> {
             .map_err(failed!(Times, self.path()))
     }
 
-    fn put_in_place(&self) -> Result<(), StoreError> {
+    /// Returns the status of the new file.
+    fn put_in_place(&self) -> Result<Stat, StoreError> {
         let path = &self.entry.path;
         let changed = || StoreError::Changed { path: path.clone() };
         let directory = self.directory();
+        let new = rustix::fs::statat(directory, self.temp, AtFlags::SYMLINK_NOFOLLOW)
+            .map_err(failed!(Read, self.path()))?;
         let Some(before) = &self.entry.stat else {
             let flags = RenameFlags::NOREPLACE;
             let name = &self.entry.name;
@@ -326,13 +328,12 @@ impl Draft<'_> {
                 Err(Errno::EXIST) => return Err(changed()),
                 // Some file systems do not support the flag.
                 Err(Errno::INVAL | Errno::NOSYS) => {},
-                other => return other.map_err(failed!(Write, path)),
+                other => return other.map(|()| new).map_err(failed!(Write, path)),
             }
-            return self.rename();
+            return self.rename().map(|()| new);
         };
-        let flags = AtFlags::SYMLINK_NOFOLLOW;
-        match rustix::fs::statat(directory, &self.entry.name, flags) {
-            Ok(now) if is_same(before, &now) => self.replace(&now),
+        match rustix::fs::statat(directory, &self.entry.name, AtFlags::SYMLINK_NOFOLLOW) {
+            Ok(now) if is_same(before, &now) => self.replace(&now, &new).map(|()| new),
             Ok(_) | Err(Errno::NOENT) => Err(changed()),
             Err(error) => Err(failed!(Read, path)(error)),
         }
@@ -340,14 +341,11 @@ impl Draft<'_> {
 
     /// Renames the new file over the old one. `rename` cannot replace a directory by a file or the reverse, so these are
     /// exchanged and the old one is removed. If that fails, because the directory is no longer empty, they are exchanged back.
-    fn replace(&self, before: &Stat) -> Result<(), StoreError> {
+    fn replace(&self, before: &Stat, new: &Stat) -> Result<(), StoreError> {
         let path = &self.entry.path;
         let directory = self.directory();
-        let flags = AtFlags::SYMLINK_NOFOLLOW;
-        let new =
-            rustix::fs::statat(directory, self.temp, flags).map_err(failed!(Read, self.path()))?;
         let is_directory = |stat: &Stat| file_type(stat) == FileType::Directory;
-        if is_directory(before) == is_directory(&new) {
+        if is_directory(before) == is_directory(new) {
             return self.rename();
         }
         let exchange = || {
@@ -370,16 +368,15 @@ impl Draft<'_> {
             .map_err(failed!(Write, self.entry.path))
     }
 
-    fn read_again(&self) -> Result<Observed<Version>, StoreError> {
+    /// Reads the file that is in place now, if it is on the file system of the one that was `made`.
+    fn read_again(&self, made: Stat) -> Result<Observed<Version>, StoreError> {
         let (directory, name) = (self.directory(), &self.entry.name);
-        let stat = rustix::fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)
-            .map_err(failed!(Read, self.entry.path))?;
         let again = DirEntry {
             directory: rustix::io::fcntl_dupfd_cloexec(directory, 0)
                 .map_err(failed!(Read, self.entry.path))?,
             name: name.clone(),
             path: self.entry.path.clone(),
-            stat: Some(stat),
+            stat: Some(made),
         };
         let seen = look::read(&again, LIMIT)?.map(|(version, _)| version);
         if seen.present().is_some_and(|version| version.link.is_some()) {
