@@ -176,3 +176,21 @@ fn q_a_mount_that_appears_during_the_run_is_named() {
     lab.kit("cp1", &["resume", "--yes"]).exits(0);
     lab.assert_recovered("cp1");
 }
+
+/// The kubelet passes its check, and exits before it has started a pod.
+#[test]
+fn q_a_kubelet_that_keeps_exiting_is_named_instead_of_the_pod() {
+    let lab = ControlPlane::one();
+    let nest = "cd /sys/fs/cgroup; [ ! -d pids ] || cd pids; name=$(printf %0250d 0)";
+    let make = "perl -e 'for (1 .. 17) { mkdir $ARGV[0]; chdir $ARGV[0] or die }' $name";
+    lab.shell("cp1", &format!("{nest}; {make}"));
+    lab.lab("expire", &[]);
+    let run = lab.kit("cp1", &["run", "--yes"]);
+    lab.shell("cp1", &format!("{nest}; find $name -depth -type d -delete"));
+    run.exits(7)
+        .says("because the kubelet keeps exiting")
+        .says("rescue-kit explain")
+        .says("rescue-kit resume");
+    lab.kit("cp1", &["resume", "--yes"]).exits(0);
+    lab.assert_recovered("cp1");
+}

@@ -21,6 +21,9 @@ pub enum GateError {
     FormerHolder(String),
     #[error(transparent)]
     Kube(#[from] KubeError),
+    /// A pod does not run; contains the kubelet's last error.
+    #[error("does not run, because the kubelet keeps exiting: {0}")]
+    KubeletExits(String),
     /// The lease was deleted while it was watched.
     #[error("the lease {0} does not exist")]
     LeaseDeleted(String),
@@ -95,7 +98,7 @@ impl GateError {
     /// What the operator can do about it; empty if the message says all.
     pub fn hint(&self) -> String {
         match self {
-            Self::Exits { reason, .. } => runbook::explanation(reason).unwrap_or_default(),
+            Self::Exits { reason, .. } | Self::KubeletExits(reason) => runbook::explanation(reason).unwrap_or_default(),
             Self::Refused { hint, .. } => hint.clone(),
             Self::SilentNodes(_) => {
                 "to go on without a node, whose pods are then evicted: kubectl -n kube-node-lease delete lease NODE".to_owned()

@@ -30,6 +30,8 @@ pub(super) struct Patience<'a> {
     consumer: Option<&'a Consumer>,
     /// How often the process had exited when the wait began.
     exits: u64,
+    /// How often the kubelet had exited when it was first seen down.
+    kubelet_exits: Option<u64>,
     looked: Instant,
     /// The last refusal, and since when it is the same.
     refusal: Option<(String, Instant)>,
@@ -44,6 +46,7 @@ impl<'a> Patience<'a> {
         Self {
             consumer,
             exits: exits.unwrap_or(0),
+            kubelet_exits: None,
             looked: Instant::now(),
             refusal: None,
         }
@@ -55,16 +58,32 @@ impl<'a> Patience<'a> {
         controller: &ProcessController,
         why: &GateError,
     ) -> Option<Early> {
-        self.exited(controller)
-            .or_else(|| self.refused(controller, why))
+        if let Some(consumer) = self.consumer
+            && self.looked.elapsed() >= INTERVAL
+        {
+            self.looked = Instant::now();
+            let awaits_pod = matches!(
+                (&consumer.restart, why),
+                (RestartKind::Cri(_), GateError::Stopped)
+            );
+            let of_kubelet = awaits_pod
+                .then(|| self.kubelet_exited(controller))
+                .flatten();
+            if let Some(early) = of_kubelet.or_else(|| self.exited(controller, consumer)) {
+                return Some(early);
+            }
+        }
+        self.refused(controller, why)
     }
 
-    fn exited(&mut self, controller: &ProcessController) -> Option<Early> {
-        let consumer = self.consumer?;
-        if self.looked.elapsed() < INTERVAL {
-            return None;
-        }
-        self.looked = Instant::now();
+    /// A kubelet can pass its own check and exit a moment later, before it has started any pod.
+    fn kubelet_exited(&mut self, controller: &ProcessController) -> Option<Early> {
+        let (exits, reason) = controller.exits(controller.profile.with_role(Role::Kubelet)?)?;
+        let first = *self.kubelet_exits.get_or_insert(exits);
+        (exits >= first + 2).then_some(Early::Failed(GateError::KubeletExits(reason)))
+    }
+
+    fn exited(&mut self, controller: &ProcessController, consumer: &Consumer) -> Option<Early> {
         let (exits, reason) = controller.exits(consumer)?;
         // A new start begins to count from 0.
         self.exits = self.exits.min(exits);

@@ -7,7 +7,7 @@ use crate::apply::restart::patience::{Early, Patience};
 use crate::apply::restart::{ConvergeError, GateError, ProcessController};
 use crate::host::clock;
 use crate::node::live_state::Obstacle;
-use crate::node::profile::Consumer;
+use crate::node::profile::{Consumer, Role};
 use crate::observe::clients::with_causes;
 use crate::observe::live::obstacles;
 
@@ -92,9 +92,14 @@ impl ProcessController<'_> {
         answer.unwrap_or_else(|why| Err(failed(why)))
     }
 
-    /// What a user did to the node since the plan explains more than the silence of a component.
+    /// What a user did to the node since the plan explains why the kubelet or a pod does not start, but no other failure.
     fn cause(&self, wait: &Wait, why: GateError) -> GateError {
-        let obstacles = wait.consumer.map(|_| obstacles::of_host(&self.access()));
+        let is_down = wait.consumer.is_some_and(|consumer| match why {
+            GateError::KubeletExits(_) | GateError::Stopped => true,
+            GateError::Exits { .. } => consumer.role == Some(Role::Kubelet),
+            _ => false,
+        });
+        let obstacles = is_down.then(|| obstacles::of_host(&self.access()));
         match obstacles.into_iter().flatten().next() {
             Some(Obstacle { text, hint, .. }) => GateError::Refused { text, hint },
             None => why,
