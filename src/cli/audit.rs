@@ -222,8 +222,13 @@ fn verify(context: &Context, tarball: &Path, signer: Option<&Path>) -> Result<Ex
             || "a node without a name".to_owned(),
             |name| format!("the node {}", word(name)),
         );
-        // With blanks, a forger could fill the next rows of the terminal with another signer.
-        let operator = word(&verified.operator);
+        // With blanks in a longer name, a forger could fill the next rows of the terminal with another signer.
+        let show = if verified.operator.chars().count() <= 24 {
+            printable
+        } else {
+            word
+        };
+        let operator = show(&verified.operator);
         stdout(&format!("about {node}, by {operator}\n"));
         // There is another audit if the run was rolled back later.
         let outcome = audit::outcome(verified.verdict);

@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 
 use super::answers::{RFC3339, date};
 use super::{AUTHORITIES, Trip};
-use crate::harness::{BINARY, Ran};
+use crate::harness::{BINARY, Node, Ran};
 use crate::pty::{CONSOLE, Terminal};
 
 /// Asserts that `csr sign` refuses with this message and hint, and signs nothing.
@@ -943,6 +943,10 @@ fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
         )
     };
     asks_for("serverAuth");
+    stands_in("cp1");
+    // The CA of another cluster has the same name.
+    let of_other = Node::real("rsa", "fresh").read("/etc/kubernetes/pki/apiserver.crt");
+    fs::write(trip.desk("apiserver.crt"), of_other).unwrap();
     stands_in("cp1");
     let of_server = trip.node.read("/etc/kubernetes/pki/apiserver.crt");
     fs::write(trip.desk("apiserver.crt"), of_server).unwrap();

@@ -101,7 +101,10 @@ impl ProcessController<'_> {
         });
         let obstacles = is_down.then(|| obstacles::of_host(&self.access()));
         match obstacles.into_iter().flatten().next() {
-            Some(Obstacle { text, hint, .. }) => GateError::Refused { text, hint },
+            Some(Obstacle { text, hint, .. }) => GateError::Refused {
+                text: format!("{why}; {text}"),
+                hint,
+            },
             None => why,
         }
     }

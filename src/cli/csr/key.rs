@@ -69,7 +69,9 @@ pub(super) fn names_of_api_server(path: &Path, ca: &Cert) -> Vec<San> {
     let certs = text
         .and_then(|text| Cert::all_from_pem(&text).ok())
         .unwrap_or_default();
-    let own = certs.first().filter(|cert| cert.issuer == ca.subject);
+    let own = certs
+        .first()
+        .filter(|cert| crypto::verify(cert, ca).is_ok());
     own.map(|cert| cert.sans.clone()).unwrap_or_default()
 }
 

@@ -428,7 +428,7 @@ fn refuse_unproved(args: &Sign) -> Result<(), Failure> {
 fn warn_of_copy(context: &Context, args: &Sign, seen: &Signed) {
     let is_taken = seen.count(State::Signed) + seen.count(State::Acceptable) > 0;
     if is_taken && args.sha256.is_empty() && !args.without_digest && !context.json() {
-        let text = "if others had this folder on its way, they may have added a request; then hand no certificate out before this command has passed with the digest that `csr generate` printed: --sha256 DIGEST";
+        let text = "whoever had this folder on its way may have added a request; before you hand out a certificate, repeat this with the digest that `csr generate` printed: --sha256 DIGEST";
         stderr(&labelled("warning:", "warning:", text));
     }
 }

@@ -221,7 +221,7 @@ fn refresh_one(
     let due = match judged.unwrap_or_else(unreadable) {
         Ok(due) if due.is_of_former_ca && !is_readmitted => {
             copied.state = CopyState::LeftAlone;
-            copied.why.push_str("a former CA signed its certificate; only if this user shall be an administrator after the rotation, too: --readmit");
+            copied.why.push_str("a former CA signed its certificate; to make this user an administrator again, add --readmit");
             return Ok(copied);
         },
         Ok(due) => due,

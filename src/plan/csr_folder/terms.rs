@@ -435,7 +435,7 @@ impl Refusal {
     pub fn hint(&self) -> &'static str {
         match self {
             Self::ApiServer(_) => {
-                "leave that certificate out: --only kubelet-client; only if no client knows the API server by such a name, allow it without a star: --allow-name NAME"
+                "leave that certificate out: --only kubelet-client; only if no client knows the API server by such a name: --allow-name NAME"
             },
             Self::Authority | Self::Extensions(_) | Self::Malformed(_) => {
                 "do not sign it; ask who made it"
