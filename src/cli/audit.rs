@@ -13,7 +13,7 @@ use crate::cli::error::Failure;
 use crate::cli::execution;
 use crate::cli::exit::Exit;
 use crate::cli::preview;
-use crate::cli::terminal::{document, stderr, stdout};
+use crate::cli::terminal::{document, stdout, warning};
 use crate::node::profile::Profile;
 use crate::ops::failure::RescueError;
 use crate::ops::ledger::{Ledger, read as read_ledger};
@@ -295,7 +295,7 @@ fn export(context: &Context, format: LedgerFormat) -> Result<Exit, Failure> {
         let text = format!(
             "the ledger lacks {of_others} run(s) with another machine-id than this node has now"
         );
-        stderr(&text::labelled("warning:", "warning:", &text));
+        warning(&text);
     }
     if unread.is_empty() {
         return Ok(Exit::Done);

@@ -14,7 +14,7 @@ use crate::cli::error::Failure;
 use crate::cli::execution;
 use crate::cli::exit::Exit;
 use crate::cli::secret;
-use crate::cli::terminal::{stderr, stdout};
+use crate::cli::terminal::{stderr, stdout, warning};
 use crate::cli::{plan, preview};
 use crate::host::encryption::is_encrypted;
 use crate::host::fs::absolute;
@@ -27,7 +27,6 @@ use crate::ops::restore;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
 use crate::pki::name::{printable, printable_path, quoted, word};
-use crate::report::text::labelled;
 
 pub(super) fn backup(context: &Context, command: &BackupCommand) -> Result<Exit, Failure> {
     match command {
@@ -219,7 +218,7 @@ fn restore(
             "{} is not restored, because {why}",
             printable_path(place.path())
         );
-        stderr(&labelled("warning:", "warning:", &text));
+        warning(&text);
     }
     if planned.is_empty() {
         return Ok(execution::nothing(

@@ -18,7 +18,7 @@ use crate::cli::terminal::progress::Progress;
 use crate::cli::terminal::prompt;
 use crate::cli::terminal::question::InputClosed;
 use crate::cli::terminal::question::Reply;
-use crate::cli::terminal::{stderr, stdout};
+use crate::cli::terminal::{stderr, stdout, warning};
 use crate::host::clock::Stopwatch;
 use crate::node::inventory::Inventory;
 use crate::node::live_state::{Check, Outcome};
@@ -300,7 +300,7 @@ pub(super) fn other_layout(target: &Target, run: &Run) -> Failure {
 pub(super) fn warn_of_copied_records(target: &Target) {
     if target.has_copied_state() {
         let text = "the audit repeats what the copied files say about an earlier run; neither its signer nor its digests prove that";
-        stderr(&text::labelled("warning:", "warning:", text));
+        warning(text);
     }
 }
 

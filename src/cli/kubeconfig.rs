@@ -12,7 +12,7 @@ use crate::cli::error::Failure;
 use crate::cli::execution::ask;
 use crate::cli::exit::Exit;
 use crate::cli::granted::{absolute, new_kubeconfig, refuse_taken, with_options, write_calendar};
-use crate::cli::terminal::{document, is_stdout_readable_by_others, stderr, stdout};
+use crate::cli::terminal::{document, is_stdout_readable_by_others, stderr, stdout, warning};
 use crate::diagnose::defect::RenewBefore;
 use crate::ops::access;
 use crate::ops::access::refresh;
@@ -180,7 +180,7 @@ fn user(context: &Context, args: &UserArgs) -> Result<Exit, Failure> {
     };
     if args.org.iter().any(|group| group == MASTERS) {
         let why = "system:masters bypasses authorization: this certificate has all rights until it expires";
-        stderr(&text::labelled("warning:", "warning:", why));
+        warning(why);
     }
     if context.global.check {
         if context.json() {

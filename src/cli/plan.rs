@@ -9,7 +9,7 @@ use crate::cli::config;
 use crate::cli::context::Context;
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
-use crate::cli::terminal::{stderr, stdout};
+use crate::cli::terminal::{stderr, stdout, warning};
 use crate::host::fs::RunDir;
 use crate::node::inventory::Inventory;
 use crate::ops::origin;
@@ -132,6 +132,6 @@ fn save(target: &Target, out: &Path, plan: &Plan) -> Result<(), Failure> {
 
 pub(super) fn warn_if_unrecorded(target: &Target, kind: origin::Kind, digest: Digest) {
     if let Some(why) = origin::unrecorded(target, kind, digest) {
-        stderr(&text::labelled("warning:", "warning:", &why));
+        warning(&why);
     }
 }

@@ -112,7 +112,7 @@ pub struct Obstacle {
 pub enum ObstacleKind {
     /// A file system is full or read-only.
     Disk,
-    /// `/run` is full, or the kubelet cannot read the table of mounts. Any user can cause that, until the next boot.
+    /// `/run` is full, or the kubelet cannot read the mounts or the control groups. Any user can cause that, until the next boot.
     Host,
     /// systemd does not answer.
     Systemd,

@@ -163,7 +163,7 @@ fn within(
     if classified.as_ref().map_or(0, weight) > bounds.reported {
         // A service may have honest certificates there, so the operator is told once.
         let is_first = !bounds.is_of_user && std::mem::take(&mut bounds.reported) > 0;
-        let why = "and the further files of its account are left out: their certificates have more than 1 MiB";
+        let why = "and the further files of its account are left out: they would take more than 1 MiB of this report";
         let chain = Observed::Unknown(why.to_owned());
         return Ok(classified
             .filter(|_| is_first)

@@ -9,7 +9,7 @@ use crate::apply::restart::ProcessController;
 use crate::apply::run_dir::{self, Run};
 use crate::apply::{self, ApplyContext, ApplyError, Event};
 use crate::diagnose::defect::RenewBefore;
-use crate::diagnose::finding;
+use crate::diagnose::finding::{self, Finding};
 use crate::diagnose::remedy::Remedy;
 use crate::host::clock::{self};
 use crate::host::fs::StoreError;
@@ -21,6 +21,7 @@ use crate::node::temporary_access::Kind;
 use crate::observe::Depth;
 use crate::observe::clients::Access;
 use crate::observe::live::copies;
+use crate::observe::live::host;
 use crate::ops::failure::RescueError;
 use crate::ops::origin;
 use crate::ops::outage;
@@ -463,7 +464,7 @@ pub fn affected_places(
         return Ok(left.map(|commit| commit.at.clone()).collect());
     }
     if overwrite {
-        refuse_lost_undo(&run, name)?;
+        refuse_impossible(target, &run, name)?;
     } else {
         refuse_irreversible(target, &run, name)?;
     }
@@ -497,7 +498,7 @@ pub fn roll_back_over(
     };
     let mut run = runs::open_run(target, name)?;
     // Else the run would count as unfinished, and could never be finished.
-    refuse_lost_undo(&run, name)?;
+    refuse_impossible(target, &run, name)?;
     apply::overwrite(&mut run, &target.disk).map_err(|error| match run.records().last() {
         Some(record) if matches!(record.body, Body::Overwritten { .. }) => stuck(error),
         _ => unchanged(name, error),
@@ -523,7 +524,7 @@ fn unchanged(name: &str, error: ApplyError) -> RescueError {
 
 /// Refuses a rollback that would overwrite another process's changes, or whose backup files are missing.
 fn refuse_irreversible(target: &Target, run: &Run, name: &str) -> Result<(), RescueError> {
-    refuse_lost_undo(run, name)?;
+    refuse_impossible(target, run, name)?;
     let places = apply::foreign_changes(run, &target.disk)?;
     if !places.is_empty() {
         return Err(RescueError::Foreign {
@@ -547,6 +548,26 @@ fn refuse_changed_copy(target: &Target, run: &Run, name: &str) -> Result<(), Res
     }
     let run = name.to_owned();
     Err(RescueError::ChangedCopy { run, places })
+}
+
+/// Refuses a rollback that could not bring the old files back, or would stop working components that do not start again. An unfinished
+/// run may have stopped some, so its rollback is tried.
+fn refuse_impossible(target: &Target, run: &Run, name: &str) -> Result<(), RescueError> {
+    refuse_lost_undo(run, name)?;
+    let is_done = journal::end(run.records()) == Some(RunEnd::Done);
+    if !target.disk.is_live()
+        || !is_done
+        || !plan::step::controls_processes(&run.plan.phases.converge)
+    {
+        return Ok(());
+    }
+    let obstacles = host::obstacles(&target.disk, &target.profile);
+    match obstacles.as_slice() {
+        [] => Ok(()),
+        all => Err(RescueError::Refused(
+            all.iter().map(Finding::of_obstacle).collect(),
+        )),
+    }
 }
 
 fn refuse_lost_undo(run: &Run, name: &str) -> Result<(), RescueError> {

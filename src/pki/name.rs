@@ -242,6 +242,12 @@ pub fn visible(text: &str) -> String {
     text.replace(is_unsafe, "\u{fffd}")
 }
 
+/// The words of a command, [`quoted`] for a shell.
+pub fn command_line(words: &[String]) -> String {
+    let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
+    words.join(" ")
+}
+
 /// Quotes a word for a POSIX shell, and for fish, where a backslash escapes also between single quotes.
 pub fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_=./:,@%+".contains(c);

@@ -69,6 +69,19 @@ impl San {
         }
     }
 
+    /// Whether clients may know the API server of any cluster by this name.
+    pub fn is_of_any_api_server(&self) -> bool {
+        match self {
+            Self::Dns(name) => {
+                let name = name.to_ascii_lowercase();
+                ["localhost", "kubernetes"].contains(&name.trim_end_matches('.'))
+                    || name.starts_with("kubernetes.default")
+            },
+            Self::Ip(address) => address.to_canonical().is_loopback(),
+            _ => false,
+        }
+    }
+
     /// Whether it should be a name that Go reads, but is not: an address of the wrong length, a text that is not ASCII, or a URI that Go
     /// cannot parse.
     pub fn is_malformed(&self) -> bool {

@@ -35,7 +35,7 @@ use crate::pki::cert::Cert;
 use crate::pki::cert_template::Template;
 use crate::pki::digest::Digest;
 use crate::pki::key::KeyAlgorithm;
-use crate::pki::name::{quoted, quoted_path};
+use crate::pki::name::{command_line, quoted, quoted_path};
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 use crate::plan::step::{Phase, StepId};
@@ -533,7 +533,7 @@ fn remaining_of(consumer: &Consumer, changed: &[String]) -> Option<Remaining> {
     let at_start = uses(|reads| *reads == Reads::Start);
     let by_itself = uses(|reads| *reads != Reads::Start);
     let command = match &consumer.restart {
-        RestartKind::Command(argv) => argv.join(" "),
+        RestartKind::Command(argv) => command_line(argv),
         RestartKind::Systemd(unit) => format!("systemctl restart {unit}"),
         RestartKind::Cri(name) => {
             let name = quoted(&format!("^{name}-"));

@@ -5,7 +5,7 @@ use crate::diagnose::finding::{Code, Finding};
 use crate::node::inventory::{AuthorityState, Inventory};
 use crate::node::location::Observed;
 use crate::node::profile::Profile;
-use crate::pki::name::quoted;
+use crate::pki::name::{command_line, quoted};
 use crate::plan::step::ProcessAction;
 use crate::plan::{self, Plan, Policy, Renewal, recipe};
 
@@ -352,8 +352,7 @@ pub fn typed(flags: &[(String, String)]) -> impl Iterator<Item = String> {
 
 /// The command for a shell, from its arguments.
 pub fn command(words: &[String]) -> String {
-    let quoted = words.iter().map(|word| quoted(word));
-    format!("rescue-kit {}", quoted.collect::<Vec<_>>().join(" "))
+    format!("rescue-kit {}", command_line(words))
 }
 
 /// A TOML basic string; JSON's strings are valid ones (TOML 1.0, section String).

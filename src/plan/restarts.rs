@@ -12,9 +12,11 @@ use crate::node::inventory::{CredentialState, Inventory, KeyChange, Placement};
 use crate::node::live_state::{Check, CheckKind, Live, Member, Obstacle, ObstacleKind, Outcome};
 use crate::node::location::Observed;
 use crate::node::profile::{Consumer, Profile, Reads, RestartKind, Role};
-use crate::pki::name::quoted;
+use crate::pki::name::command_line;
 use crate::plan::rotation::Rotation;
-use crate::plan::step::{Converge, Hold, Phase, ProcessAction, Proof, Remaining};
+use crate::plan::step::{
+    Converge, Hold, Phase, ProcessAction, Proof, Remaining, controls_processes,
+};
 use crate::plan::{Policy, Restart};
 
 /// Seconds to wait until a process reloads its files by itself. This usually takes a tenth of a second, but may take long on a
@@ -632,8 +634,7 @@ fn with_command(why: &str, consumer: &Consumer) -> String {
     let RestartKind::Command(argv) = &consumer.restart else {
         return why.to_owned();
     };
-    let words: Vec<String> = argv.iter().map(|word| quoted(word)).collect();
-    format!("{why}; runs the layout's command: {}", words.join(" "))
+    format!("{why}; runs the layout's command: {}", command_line(argv))
 }
 
 /// An etcd member that does not answer, while the plan would stop this node's healthy member: etcd could lose its quorum.
@@ -655,12 +656,7 @@ pub(super) fn blocking_obstacles<'a>(
     live: &'a Live,
     profile: &Profile,
 ) -> Vec<&'a Obstacle> {
-    let acts = restarts.converge.iter().any(|step| {
-        matches!(
-            step.act,
-            ProcessAction::Restart | ProcessAction::Stop | ProcessAction::Start
-        )
-    });
+    let acts = controls_processes(&restarts.converge);
     // A masked unit matters only if the plan has to start it.
     let is_started = |unit: &str| {
         let unit = unit.trim_end_matches(".service");

@@ -286,6 +286,14 @@ pub struct Converge {
     pub why: String,
 }
 
+/// Whether one of the steps stops or starts a process.
+pub fn controls_processes(steps: &[Converge]) -> bool {
+    use ProcessAction::{Restart, Start, Stop};
+    steps
+        .iter()
+        .any(|step| matches!(step.act, Restart | Stop | Start))
+}
+
 /// A value of `--approve-request`: `UID=NODE,NAME...`. The operator may have read the uid in a message that a worker forged, so the names
 /// that he has checked belong to it.
 #[derive(Debug)]
@@ -299,13 +307,9 @@ pub struct NamedRequest<'a> {
 impl<'a> NamedRequest<'a> {
     pub fn parse(text: &'a str) -> Option<Self> {
         let (uid, names) = text.split_once('=')?;
-        let (node, mut names) = (
-            names.split(',').next()?,
-            names
-                .split(',')
-                .map(San::parse)
-                .collect::<Option<Vec<_>>>()?,
-        );
+        let mut words = names.split(',').peekable();
+        let node = *words.peek()?;
+        let mut names: Vec<San> = words.map(San::parse).collect::<Option<_>>()?;
         // A worker can join under a name that looks like the address of another one.
         if matches!(names.first(), Some(San::Ip(_))) {
             names.remove(0);

@@ -138,6 +138,11 @@ fn q_a_controller_manager_that_could_not_read_its_key_again_is_not_stopped() {
 /// Mounts a file system at a path with a no-break space, as any user can with FUSE.
 const ODD_MOUNT: &str = "mkdir -p '/mnt/my\u{a0}files' && mount -t tmpfs none /mnt/my*files";
 
+/// Goes to control groups that the kubelet watches; makes some there whose path is too long for that; removes them.
+const GROUPS: &str = "cd /sys/fs/cgroup; [ ! -d pids ] || cd pids; name=$(printf %0250d 0)";
+const NEST: &str = "perl -e 'for (1 .. 17) { mkdir $ARGV[0]; chdir $ARGV[0] or die }' $name";
+const UNNEST: &str = "find $name -depth -type d -delete";
+
 #[test]
 fn q_a_full_run_and_a_mount_that_the_kubelet_cannot_read_are_named_first() {
     let lab = ControlPlane::one();
@@ -147,7 +152,17 @@ fn q_a_full_run_and_a_mount_that_the_kubelet_cannot_read_are_named_first() {
     let mount = "the kubelet cannot read the table of mounts";
     inspected.exits(3).says(&format!("cause: {mount}"));
     refused.exits(5).says(mount).says("/mnt/my");
-    let fill = "umount /mnt/my*files; mount -o remount,size=16m /run; ! cat /dev/zero >/run/filled";
+    let slice = "mkdir -p user.slice/user-1500.slice; cd user.slice/user-1500.slice";
+    lab.shell(
+        "cp1",
+        &format!("umount /mnt/my*files; {GROUPS}; {slice}; {NEST}"),
+    );
+    let (inspected, refused) = told(&lab);
+    lab.shell("cp1", &format!("{GROUPS}; {slice}; {UNNEST}"));
+    let groups = "user-1500.slice are nested too deeply";
+    inspected.exits(3).says(groups);
+    refused.exits(5).says(groups);
+    let fill = "mount -o remount,size=16m /run; ! cat /dev/zero >/run/filled";
     lab.shell("cp1", fill);
     let (inspected, refused) = told(&lab);
     inspected.exits(3).says("cause: /run is full");
@@ -156,6 +171,24 @@ fn q_a_full_run_and_a_mount_that_the_kubelet_cannot_read_are_named_first() {
     lab.kit("cp1", &["run", "--yes", "--restart", "never"]).ok();
     lab.lab("power-cycle", &[]);
     lab.lab("wait", &[]);
+    lab.kit("cp1", &["verify"]).ok();
+}
+
+#[test]
+fn q_a_rollback_stops_nothing_that_would_not_start_again() {
+    let lab = ControlPlane::one();
+    lab.kit("cp1", &["run", "--all", "--yes", "--restart", "always"])
+        .ok();
+    lab.shell("cp1", ODD_MOUNT);
+    for how in ["--check", "--yes"] {
+        let refused = lab.kit("cp1", &["rollback", how]);
+        refused
+            .exits(5)
+            .says("RK0025")
+            .says("as its user, not as root");
+    }
+    lab.shell("cp1", "umount /mnt/my*files");
+    lab.kit("cp1", &["rollback", "--yes"]).exits(0);
     lab.kit("cp1", &["verify"]).ok();
 }
 
@@ -181,12 +214,10 @@ fn q_a_mount_that_appears_during_the_run_is_named() {
 #[test]
 fn q_a_kubelet_that_keeps_exiting_is_named_instead_of_the_pod() {
     let lab = ControlPlane::one();
-    let nest = "cd /sys/fs/cgroup; [ ! -d pids ] || cd pids; name=$(printf %0250d 0)";
-    let make = "perl -e 'for (1 .. 17) { mkdir $ARGV[0]; chdir $ARGV[0] or die }' $name";
-    lab.shell("cp1", &format!("{nest}; {make}"));
+    lab.shell("cp1", &format!("{GROUPS}; {NEST}"));
     lab.lab("expire", &[]);
     let run = lab.kit("cp1", &["run", "--yes"]);
-    lab.shell("cp1", &format!("{nest}; find $name -depth -type d -delete"));
+    lab.shell("cp1", &format!("{GROUPS}; {UNNEST}"));
     run.exits(7)
         .says("because the kubelet keeps exiting")
         .says("rescue-kit explain")

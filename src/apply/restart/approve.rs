@@ -159,12 +159,10 @@ fn why_not(request: &Value, typed: &NamedRequest, of_control_planes: &[San]) -> 
     if let Some(other) = names.iter().find(|name| !typed.names.contains(name)) {
         return Some(format!("it also asks for {other}"));
     }
-    let is_local = |name: &San| match name {
-        San::Ip(address) => address.is_loopback(),
-        other => San::Dns("localhost".to_owned()).covers(other),
-    };
-    let is_taken =
-        |name: &&San| is_local(name) || of_control_planes.iter().any(|own| own.covers(name));
+    if let Some(name) = names.iter().find(|name| name.is_of_any_api_server()) {
+        return Some(format!("clients may know the API server as {name}"));
+    }
+    let is_taken = |name: &&San| of_control_planes.iter().any(|own| own.covers(name));
     // Also those that were only typed: with the address of a control plane, the node is one, whose name it may ask for alone.
     let taken = names.iter().chain(&typed.names).find(is_taken)?;
     Some(format!(
@@ -207,6 +205,7 @@ mod tests {
         for name in [
             "API.lab",
             "localhost",
+            "kubernetes.default.svc.other",
             "IP:127.0.0.1",
             "api.lab.",
             "*.lab",

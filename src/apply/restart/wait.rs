@@ -9,7 +9,7 @@ use crate::host::clock;
 use crate::node::live_state::Obstacle;
 use crate::node::profile::{Consumer, Role};
 use crate::observe::clients::with_causes;
-use crate::observe::live::obstacles;
+use crate::observe::live::host;
 
 /// How often to tell what is awaited, so that a log has a line at least every ten seconds.
 const TELL: Duration = Duration::from_secs(9);
@@ -99,7 +99,7 @@ impl ProcessController<'_> {
             GateError::Exits { .. } => consumer.role == Some(Role::Kubelet),
             _ => false,
         });
-        let obstacles = is_down.then(|| obstacles::of_host(&self.access()));
+        let obstacles = is_down.then(|| host::obstacles(self.disk, self.profile));
         match obstacles.into_iter().flatten().next() {
             Some(Obstacle { text, hint, .. }) => GateError::Refused {
                 text: format!("{why}; {text}"),

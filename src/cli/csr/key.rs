@@ -15,7 +15,6 @@ use crate::pki::key::PrivateKey;
 use crate::pki::name::{printable, quoted_path};
 use crate::pki::pem;
 use crate::pki::san::San;
-use crate::report::text::labelled;
 
 pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Failure> {
     let unusable = |error: &dyn std::error::Error, hint: &str| {
@@ -106,7 +105,7 @@ fn warn_of_clear_key(path: &Path) -> Result<(), Failure> {
     {
         let text =
             format!("{place}, and is not encrypted: whoever can read it there has the CA's key");
-        terminal::stderr(&labelled("warning:", "warning:", &printable(&text)));
+        terminal::warning(&printable(&text));
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use crate::cli::error::Failure;
 use crate::cli::execution::{ask, declined, nothing, target_flags};
 use crate::cli::exit::Exit;
 use crate::cli::run;
-use crate::cli::terminal::{stderr, stdout};
+use crate::cli::terminal::{stderr, stdout, warning};
 use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::host::clock;
@@ -256,7 +256,7 @@ fn warn(answers: &install::Answers) {
             "these may be earlier answers, with another key or more names or usages than the newest request, or older than the installed certificate: {}",
             answers.unlike_newest.join(", ")
         );
-        stderr(&labelled("warning:", "warning:", &why));
+        warning(&why);
     }
     if !answers.of_former_ca.is_empty() {
         let (which, unless) = if answers.is_uncertain {
@@ -268,7 +268,7 @@ fn warn(answers: &install::Answers) {
             "the {which} CA of a rotation signed {}; {unless}before the phase drop, have the new one sign: rescue-kit csr generate --all --out DIR",
             answers.of_former_ca.join(", ")
         );
-        stderr(&labelled("warning:", "warning:", &why));
+        warning(&why);
     }
     for (id, given) in &answers.given {
         let first = given.chain.iter().min_by_key(|cert| cert.not_after);
@@ -277,7 +277,7 @@ fn warn(answers: &install::Answers) {
                 "an intermediate CA of {id} ends before it, on {}",
                 ca.not_after.date()
             );
-            stderr(&labelled("warning:", "warning:", &why));
+            warning(&why);
         }
     }
 }
@@ -347,7 +347,7 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
         refuse_unproved(args)?;
     }
     let seen = sign_folder(&signing, &args.folder)?;
-    warn_of_copy(context, args, &seen);
+    warn_of_copy(args, &seen);
     if !asks || seen.count(State::Acceptable) == 0 {
         return report(context, &authority, &seen, args);
     }
@@ -425,11 +425,11 @@ fn refuse_unproved(args: &Sign) -> Result<(), Failure> {
 }
 
 /// Nothing shows whether a folder on this machine's own disk was copied from a stick.
-fn warn_of_copy(context: &Context, args: &Sign, seen: &Signed) {
+fn warn_of_copy(args: &Sign, seen: &Signed) {
     let is_taken = seen.count(State::Signed) + seen.count(State::Acceptable) > 0;
-    if is_taken && args.sha256.is_empty() && !args.without_digest && !context.json() {
+    if is_taken && args.sha256.is_empty() && !args.without_digest {
         let text = "whoever had this folder on its way may have added a request; before you hand out a certificate, repeat this with the digest that `csr generate` printed: --sha256 DIGEST";
-        stderr(&labelled("warning:", "warning:", text));
+        warning(text);
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 
 use crate::cli::config::descriptor;
 use crate::pki::name::{is_unsafe, visible};
-use crate::report::text::{Paint, Tone};
+use crate::report::text::{Paint, Tone, labelled};
 
 /// When to use colours.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -110,6 +110,11 @@ pub fn stderr(text: &str) {
     io::stderr()
         .write_all(harmless(text).as_bytes())
         .unwrap_or_default();
+}
+
+/// Writes a warning to stderr, wrapped below its label.
+pub fn warning(text: &str) {
+    stderr(&labelled("warning:", "warning:", text));
 }
 
 /// Replaces the control characters in names from files, so that they cannot manipulate the terminal. Line ends and the colours

@@ -90,7 +90,7 @@ pub enum Code {
     /// A component exits at its start, and certificates are not the reason.
     #[serde(rename = "RK0024")]
     Exits,
-    /// `/run` is full, or the kubelet cannot read the table of mounts.
+    /// `/run` is full, or the kubelet cannot read the mounts or the control groups.
     #[serde(rename = "RK0025")]
     Host,
     /// A run stopped half-way. No other run may begin before it is finished or rolled back.

@@ -1,8 +1,6 @@
 //! Finds what would keep the node from starting again, or what new certificates do not fix, before anything is stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{BufRead, BufReader};
 use std::net::{Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -14,17 +12,15 @@ use crate::host::systemd;
 use crate::node::inventory::Placement;
 use crate::node::live_state::{Live, Obstacle, ObstacleKind};
 use crate::node::location::{Blob, Kind, Observed, Place};
-use crate::node::profile::{Consumer, RestartKind, Role};
+use crate::node::profile::{Consumer, RestartKind};
 use crate::node::static_pod::{self, Needs};
 use crate::observe::clients::{Access, with_causes};
 use crate::observe::facts::PROGRAM;
-use crate::observe::live::ports;
-use crate::pki::name::{quoted, quoted_path, word};
+use crate::observe::live::{host, ports};
+use crate::pki::name::{quoted, quoted_path};
 
 /// The free bytes that etcd and the kubelet need to keep writing.
 const MIN_FREE: u64 = 32 << 20;
-/// The same for the state of the container runtime. `/run` is small on small machines.
-const MIN_FREE_IN_RUN: u64 = 2 << 20;
 /// How many new files a run makes at least, with its backup and its undo data.
 const MIN_FILES: u64 = 500;
 /// Nothing says who holds a port without listening. By the real uid: a program that changes its user can inherit a socket.
@@ -41,7 +37,7 @@ const RENEWAL_TIMERS: [&str; 4] = [
 /// Finds all obstacles except those that [`super::processes`] finds.
 pub(super) fn look(access: &Access, cri: Option<&mut Cri>, obstacles: &mut Vec<Obstacle>) {
     disks(access, obstacles);
-    obstacles.extend(of_host(access));
+    obstacles.extend(host::obstacles(access.disk, access.profile));
     programs(access, obstacles);
     let pods = pods(access, obstacles);
     if let Some(cri) = cri {
@@ -127,11 +123,7 @@ fn disks(access: &Access, obstacles: &mut Vec<Obstacle>) {
                 quoted_path(directory)
             );
             push(obstacles, ObstacleKind::Disk, &name, text, hint);
-        } else if let Some(left) = access
-            .disk
-            .free_files(directory)
-            .filter(|left| *left < MIN_FILES)
-        {
+        } else if let Some(left) = too_few_files(access.disk, directory) {
             let text = format!("the file system of {name} has room for only {left} more files");
             let hint = format!(
                 "delete files that nobody needs: df -i {}",
@@ -149,75 +141,9 @@ fn disks(access: &Access, obstacles: &mut Vec<Obstacle>) {
     }
 }
 
-/// Finds what keeps the kubelet or its containers from starting until the next boot.
-pub(crate) fn of_host(access: &Access) -> Vec<Obstacle> {
-    if access.profile.with_role(Role::Kubelet).is_none() {
-        return Vec::new();
-    }
-    let obstacle = |subject: &str, text: String, hint: &str| Obstacle {
-        kind: ObstacleKind::Host,
-        subject: subject.to_owned(),
-        text,
-        hint: hint.to_owned(),
-    };
-    let run = Path::new("/run");
-    let is_full = access
-        .disk
-        .free_bytes(run)
-        .is_ok_and(|free| free < MIN_FREE_IN_RUN)
-        || access
-            .disk
-            .free_files(run)
-            .is_some_and(|left| left < MIN_FILES);
-    let full = is_full.then(|| {
-        let text = "/run is full, so the container runtime can start no pod".to_owned();
-        obstacle(
-            "/run",
-            text,
-            "delete what fills it, or reboot the node: rescue-kit explain RK0025",
-        )
-    });
-    let mount = unreadable_mount().map(|what| {
-        let text = format!(
-            "the kubelet cannot read the table of mounts, and would exit at its start: {what}"
-        );
-        obstacle(
-            "mounts",
-            text,
-            "unmount it, or reboot the node: rescue-kit explain RK0025",
-        )
-    });
-    full.into_iter().chain(mount).collect()
-}
-
-/// The first mount at which Go programs fail. Reads no further: a user can have a thousand of any length.
-fn unreadable_mount() -> Option<String> {
-    let table = BufReader::new(File::open("/proc/self/mounts").ok()?);
-    let mut lines = table.split(b'\n').map_while(Result::ok);
-    lines.find_map(|line| fault_of_mount(&String::from_utf8_lossy(&line)))
-}
-
-/// The kubelet splits a line at all blanks of Unicode, of which the kernel escapes only three (kubernetes/mount-utils,
-/// `parseProcMounts`). `bufio.Scanner` ends at a line of 64 KiB, and those of `mountinfo` are a little longer.
-fn fault_of_mount(line: &str) -> Option<String> {
-    let mut fields = line.split(' ');
-    let (source, at, options) = (fields.next()?, fields.next()?, fields.nth(1)?);
-    let why = if line.len() >= 60 << 10 {
-        "too long a path"
-    } else if source.trim().is_empty() {
-        "no source"
-    } else if line.split_whitespace().count() != 6 {
-        "an unusual blank in its name"
-    } else {
-        return None;
-    };
-    let user = options
-        .split(',')
-        .find_map(|option| option.strip_prefix("user_id="));
-    let of = user
-        .map(|uid| format!(" of user {}", word(uid)))
-        .unwrap_or_default();
-    Some(format!("the mount{of} at {} has {why}", word(at)))
+/// How many more files a file system takes, if these are too few.
+pub(super) fn too_few_files(disk: &Disk, directory: &Path) -> Option<u64> {
+    disk.free_files(directory).filter(|left| *left < MIN_FILES)
 }
 
 /// Finds units without their program, as after half an upgrade of a package: they run, but cannot start again.
@@ -599,20 +525,5 @@ mod tests {
         }
         fs::write(at("root/etcd.yaml"), "").unwrap();
         assert_eq!(hint(), "put it back: mv /root/etcd.yaml /m/etcd.yaml");
-    }
-
-    #[test]
-    fn a_mount_that_the_kubelet_cannot_read_is_named_with_its_user() {
-        let fault = |source: &str, at: &str| {
-            fault_of_mount(&format!(
-                "{source} {at} fuse rw,user_id=1500,group_id=9 0 0"
-            ))
-        };
-        assert_eq!(fault("sshfs", r"/home/a/my\040files"), None);
-        let blank = "the mount of user 1500 at /a\u{fffd}b has an unusual blank in its name";
-        assert_eq!(fault("sshfs", "/a\u{a0}b").unwrap(), blank);
-        assert!(fault("a\u{b}b", "/a").is_some());
-        assert!(fault("", "/a\u{a0}b").unwrap().ends_with("no source"));
-        assert!(fault("sshfs", &"/a".repeat(40_000)).unwrap().len() < 200);
     }
 }

@@ -299,12 +299,15 @@ fn judge(
         Ok(copy) => copy,
         Err(error) => return left(&error.to_string()),
     };
-    let leaf = match compare(target, source, &copy, done) {
+    let (old, is_of_former_ca) = match compare(target, source, &copy, done) {
         Ok(Compared::Current) => {
             let why = "it is up to date".to_owned();
             return Ok(Err((CopyState::Current, why)));
         },
-        Ok(Compared::Due(leaf)) => leaf,
+        Ok(Compared::Due {
+            old,
+            is_of_former_ca,
+        }) => (old, is_of_former_ca),
         Err(error) => return left(&error.to_string()),
     };
     Ok(match splice(source, &copy) {
@@ -313,8 +316,8 @@ fn judge(
             version,
             old: Blob::File(text),
             new,
-            summary: CertSummary::of(&id, &leaf),
-            is_of_former_ca: !is_of_present_ca(target, done, &leaf),
+            summary: CertSummary::of(&id, &old),
+            is_of_former_ca,
         }),
         Err(error) => Err((CopyState::LeftAlone, error.to_string())),
     })
@@ -400,8 +403,10 @@ fn kept_before(target: &Target, due: &Due) -> Result<Option<PathBuf>, StoreError
 
 enum Compared {
     Current,
-    /// The old certificate.
-    Due(Box<Cert>),
+    Due {
+        old: Box<Cert>,
+        is_of_former_ca: bool,
+    },
 }
 
 /// Why a kubeconfig is not a copy of the administrator's, or cannot be updated.
@@ -474,7 +479,8 @@ fn compare(
         return Err(CopyError::OtherCluster);
     }
     // Anybody can write a certificate with the administrator's name.
-    if !is_of_present_ca(target, done, &old) && !is_recorded(target, &old)? {
+    let is_of_former_ca = !is_of_present_ca(target, done, &old);
+    if is_of_former_ca && !is_recorded(target, &old)? {
         return Err(CopyError::OtherSigner);
     }
     // Write the key only into a file that already has a key. A certificate alone is public.
@@ -500,7 +506,10 @@ fn compare(
     Ok(if is_current {
         Compared::Current
     } else {
-        Compared::Due(Box::new(old))
+        Compared::Due {
+            old: Box::new(old),
+            is_of_former_ca,
+        }
     })
 }
 

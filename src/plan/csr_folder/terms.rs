@@ -280,10 +280,7 @@ pub fn credential<'a>(id: &str, profile: &'a Profile) -> Result<&'a Credential, 
 
 /// Whether clients may know an API server by this name. A node chooses its own when it joins.
 fn is_of_api_server(name: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    ["localhost", "kubernetes"].contains(&name.trim_end_matches('.'))
-        || name.starts_with("kubernetes.default")
-        || name.parse::<IpAddr>().is_ok()
+    San::Dns(name.to_owned()).is_of_any_api_server() || name.parse::<IpAddr>().is_ok()
 }
 
 /// Whether a CA signs for all tenants of a management cluster: its key is in the same place for each.
