@@ -312,6 +312,25 @@ fn saved_answers_give_the_same_plan_without_questions() {
         .prints("adds 10.9.9.9: --san");
 }
 
+#[test]
+fn answers_that_others_can_change_are_saved_with_their_digest() {
+    let node = Node::real("p256", "expired");
+    let place = node.root.with_file_name("of-a-user");
+    std::fs::create_dir(&place).unwrap();
+    std::os::unix::fs::chown(&place, Some(1000), None).unwrap();
+    let file = place.join("answers.toml");
+    let file = file.to_str().unwrap();
+    let mut terminal = guide(&node);
+    answer_first(&mut terminal, 5);
+    answer(&mut terminal, "Apply this plan?", "4");
+    answer(&mut terminal, "file [", file);
+    terminal.wait_for("compare the copy's sha256sum");
+    let sum = other("sha256sum", &[file], &place).exits(0);
+    assert!(terminal.everything().contains(&sum.stdout[..64]));
+    answer(&mut terminal, "Apply this plan?", "1");
+    assert_eq!(terminal.exit(), 4);
+}
+
 /// A stick can look like any directory.
 #[test]
 fn a_second_copy_of_the_backup_is_encrypted_wherever_it_goes() {

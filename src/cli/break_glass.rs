@@ -29,6 +29,7 @@ use crate::ops::access::revoke::Taken;
 use crate::ops::failure::AccessError;
 use crate::ops::runs;
 use crate::ops::target::Target;
+use crate::pki::digest::Digest;
 use crate::pki::name::{is_object_name, printable};
 use crate::report::ics::Event;
 use crate::report::text::labelled;
@@ -289,8 +290,10 @@ fn print(context: &Context, args: &BreakGlassArgs) -> Result<Exit, Failure> {
         let seconds = seconds.min(LONGEST);
         format!("kubectl -n {NAMESPACE} create token {account} --duration {seconds}s")
     };
+    // kubectl applies whatever somebody has added to the file on its way.
+    let digest = Digest::of(manifest.as_bytes());
     stderr(&format!(
-        "apply    kubectl apply -f FILE\ntoken    {token}\nrevoke   kubectl delete -f FILE\n"
+        "sha256   {digest}\ncompare  sha256sum FILE\napply    kubectl apply -f FILE\ntoken    {token}\nrevoke   kubectl delete -f FILE\n"
     ));
     Ok(Exit::Done)
 }

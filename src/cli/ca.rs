@@ -230,6 +230,7 @@ fn report_new(context: &Context, made: &[Made]) -> Exit {
     let exit = report(context, made);
     // The names count, too, and so do added files: a node trusts whatever `ca.crt` or `etcd-ca.crt` has.
     // The message about a file that cannot be read must change the digest, too. The operator's prompt stays out of DIR: it may run git there.
+    // An empty element of `LD_LIBRARY_PATH` would have programs load their libraries from DIR.
     let (mut patterns, mut sums) = (BTreeSet::new(), BTreeMap::new());
     for Made { path, sha256, .. } in made {
         let ending = path.extension().unwrap_or_default().display().to_string();
@@ -244,7 +245,7 @@ fn report_new(context: &Context, made: &[Made]) -> Exit {
         let digest = Digest::of(lines.collect::<String>().as_bytes());
         let patterns: Vec<String> = patterns.into_iter().collect();
         stdout(&format!(
-            "\nTo compare a copy in DIR:\n(cd DIR && sha256sum -- {}) 2>&1 | sha256sum\n{digest}\n",
+            "\nTo compare a copy in DIR:\n(unset LD_LIBRARY_PATH; cd DIR && sha256sum -- {}) 2>&1 | sha256sum\n{digest}\n",
             patterns.join(" ")
         ));
     }

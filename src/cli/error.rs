@@ -408,7 +408,7 @@ impl EndsProgram for RescueError {
             ),
             Self::Stale(_) => Ending::refused("make a new plan: rescue-kit plan --out FILE"),
             Self::OtherDigest { .. } => Ending::refused(
-                "compare what you typed; if that is right, the file is damaged, changed or another one: use another copy",
+                "compare what you typed; if that is right, the file is damaged, changed, decrypted or another one: use a copy as it was written",
             ),
             Self::Pruned { .. } => Ending::refused(
                 "restore a copy of its backup instead, or one of those that are left: rescue-kit backup list",

@@ -113,7 +113,7 @@ fn is_inherited(path: &Path) -> bool {
 /// Reads a secret that nobody else may have chosen, or read on a removable disk.
 pub(super) fn own(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     refuse_key_as_path(path)?;
-    let hint = "others may know this secret; keep a new one in your own directory, or carry it encrypted and name: <(age -d FILE)";
+    let hint = "others may know this secret; keep a new one in your own directory, or carry it encrypted by `age -p` and name: <(age -d FILE)";
     if is_open(path) {
         let why = if holds_for(path, is_on_foreign_disk) {
             "is a file on a removable disk or a share"

@@ -114,6 +114,15 @@ pub(super) fn recipe(
     let wished = policy
         .authority_validity
         .unwrap_or_else(|| old.not_after.since(old.not_before));
+    let not_after = new.map_or_else(|| inventory.at.plus(wished), |new| new.not_after);
+    // Every certificate below it would stop working then, and other nodes refuse it.
+    if old.not_before <= inventory.at && not_after < old.not_after {
+        let text = format!(
+            "ends at {}, and its renewal would end earlier, at {not_after}",
+            old.not_after
+        );
+        return refuse(&text, "give a longer --ca-validity, or none");
+    }
     Ok(Recipe {
         issuer: authority.id.clone(),
         origin: Origin::Old(Box::new(old.clone())),
@@ -122,7 +131,7 @@ pub(super) fn recipe(
         names: Vec::new(),
         key: KeyPlan::Reuse,
         not_before: new.map_or(begins, |new| new.not_before),
-        not_after: new.map_or_else(|| inventory.at.plus(wished), |new| new.not_after),
+        not_after,
         capped: false,
         chain: false,
     })

@@ -1766,7 +1766,7 @@ fn neither_the_owners_on_a_stick_nor_a_copy_hide_that_a_digest_is_needed() {
         set -- --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
         refused 'may have added a request.*--sha256' csr sign stick/new "$@"
         cp -r stick/new copy; rk csr sign copy "$@" 2>said; tr -s ' \n' ' ' <said | grep 'may have added a request.*--sha256'
-        rk csr sign copy "$@" --output json 2>said >result; grep -e --sha256 said
+        rk csr sign copy "$@" --again --output json 2>said >result; grep -e --sha256 said
         refused 'does not have the given digest' csr sign copy "$@" --sha256 "$(sha256sum <said | cut -c-64)"
         rk csr sign copy "$@" --again --sha256 "$(sha256sum <copy/manifest.json | cut -c-64)" 2>said; [ ! -s said ]"#;
     with_stick("ext4", script);
@@ -2238,5 +2238,28 @@ fn the_holder_of_a_leaf_cannot_put_his_ca_before_the_companys() {
         make company; make leaf -CA company.crt -CAkey company.key -addext basicConstraints=CA:FALSE
         make his -CA leaf.crt -CAkey leaf.key; cat his.crt leaf.crt company.crt >copy/ca.crt
         refused 'CN=leaf, which is not the CA of' ca rotate trust ca --from copy --check"#;
+    with_stick("ext4", script);
+}
+
+/// The loader takes an empty element of the variable for the working directory.
+#[test]
+fn the_command_that_compares_copies_loads_no_library_from_them() {
+    let script = r#"rk ca export --out stick/cas >said; command=$(grep sha256sum said | sed s,DIR,stick/cas,)
+        echo 'no library' >stick/cas/libc.so.6; export LD_LIBRARY_PATH=:/usr/local/lib
+        [ "$(eval "$command")" = "$(tail -n 1 said)  -" ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_manifest_that_is_carried_to_kubectl_has_a_digest() {
+    let script = r#"rk kubeconfig break-glass --print >manifest 2>said
+        grep -x "sha256 *$(sha256sum <manifest | cut -c-64)" said"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_renewal_does_not_shorten_the_life_of_a_ca() {
+    let script = r"refused 'would end earlier.*longer --ca-validity' ca renew ca --ca-validity 11m --yes
+        rk ca renew ca --ca-validity 3700d --yes";
     with_stick("ext4", script);
 }

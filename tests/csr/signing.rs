@@ -948,9 +948,35 @@ fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
     let of_other = Node::real("rsa", "fresh").read("/etc/kubernetes/pki/apiserver.crt");
     fs::write(trip.desk("apiserver.crt"), of_other).unwrap();
     stands_in("cp1");
+    let of_client = trip
+        .node
+        .read("/etc/kubernetes/pki/apiserver-kubelet-client.crt");
+    fs::write(trip.desk("apiserver.crt"), of_client).unwrap();
+    stands_in("cp1");
     let of_server = trip.node.read("/etc/kubernetes/pki/apiserver.crt");
     fs::write(trip.desk("apiserver.crt"), of_server).unwrap();
     stands_in("10.96.0.1, cp1");
+    // On a stick, it may be an earlier one with fewer names.
+    let script = r#"mkdir held; truncate --size 8M image; mkfs.ext4 -q image; mount -o loop,nosymfollow image held
+        cp ca.crt apiserver.crt held; exec "$@" --ca-cert held/ca.crt"#;
+    let (folder, key) = (trip.stick(), trip.desk("ca.key"));
+    let sign = [
+        "--mount",
+        "sh",
+        "-euc",
+        script,
+        "sh",
+        BINARY,
+        "csr",
+        "sign",
+        folder.to_str().unwrap(),
+        "--ca-key",
+        &key,
+    ];
+    let desk = std::path::Path::new(&key).parent().unwrap();
+    crate::harness::other("unshare", &[&sign[..], &allowing("10.*")].concat(), desk)
+        .exits(5)
+        .says("stand in for the API server: cp1");
     let both = [
         &allowing("cp1")[..],
         &["--allow-name", "10.96.0.1", "--check"],

@@ -64,13 +64,19 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
 
 /// The names in the certificate that this CA gave the API server. On a control plane, it lies beside that of the CA; elsewhere there are none.
 pub(super) fn names_of_api_server(path: &Path, ca: &Cert) -> Vec<San> {
-    let text = config::bounded(&path.with_file_name("apiserver.crt"), 1 << 20).ok();
+    let path = path.with_file_name("apiserver.crt");
+    // Any other certificate of this CA, or an earlier one, would hide a name.
+    if !matches!(config::foreign(&path), Ok(None)) {
+        return Vec::new();
+    }
+    let text = config::bounded(&path, 1 << 20).ok();
     let certs = text
         .and_then(|text| Cert::all_from_pem(&text).ok())
         .unwrap_or_default();
     let own = certs
         .first()
-        .filter(|cert| crypto::verify(cert, ca).is_ok());
+        .filter(|cert| crypto::verify(cert, ca).is_ok())
+        .filter(|cert| cert.sans.iter().any(San::is_of_any_api_server));
     own.map(|cert| cert.sans.clone()).unwrap_or_default()
 }
 

@@ -13,6 +13,7 @@ use crate::cli::terminal::stderr;
 use crate::host::fs::RunDir;
 use crate::host::removable;
 use crate::node::inventory::Inventory;
+use crate::pki::digest::Digest;
 use crate::pki::name::{printable, quoted};
 use crate::plan::Plan;
 use crate::plan::diff;
@@ -250,7 +251,8 @@ impl Visit<'_> {
             path.file_name().and_then(|name| name.to_str()),
         );
         if let (Some(parent), Some(name)) = (parent, name) {
-            RunDir::on_host(parent)?.write(name, answers.to_toml().as_bytes())?;
+            let text = answers.to_toml();
+            RunDir::on_host(parent)?.write(name, text.as_bytes())?;
             let later = |file: &str| answers.command_with(file);
             // What is on a stick may have been changed when it is used.
             stderr(&if config::refuse_changeable(&path).is_ok() {
@@ -259,9 +261,9 @@ impl Visit<'_> {
                     later(&quoted(&path.display().to_string()))
                 )
             } else {
-                let copy = config::copy(&path);
+                let (copy, digest) = (config::copy(&path), Digest::of(text.as_bytes()));
                 format!(
-                    "saved; on a node: {copy}; check the copy, then: {}\n",
+                    "saved; write this down:\nsha256  {digest}\non a node: {copy}; compare the copy's sha256sum, then: {}\n",
                     later("COPY")
                 )
             });
