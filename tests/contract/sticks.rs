@@ -1766,6 +1766,7 @@ fn neither_the_owners_on_a_stick_nor_a_copy_hide_that_a_digest_is_needed() {
         set -- --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
         refused 'may have added a request.*--sha256' csr sign stick/new "$@"
         cp -r stick/new copy; rk csr sign copy "$@" 2>said; tr -s ' \n' ' ' <said | grep 'may have added a request.*--sha256'
+        rk csr sign copy "$@" --again 2>&1 | tail -n 1 | grep -e --sha256
         rk csr sign copy "$@" --again --output json 2>said >result; grep -e --sha256 said
         refused 'does not have the given digest' csr sign copy "$@" --sha256 "$(sha256sum <said | cut -c-64)"
         rk csr sign copy "$@" --again --sha256 "$(sha256sum <copy/manifest.json | cut -c-64)" 2>said; [ ! -s said ]"#;

@@ -900,6 +900,23 @@ fn the_group_of_a_kubelet_is_no_name_of_its_host() {
     );
 }
 
+#[test]
+fn a_worker_does_not_fill_the_screen_with_its_subject() {
+    let trip = Trip::generated("p256");
+    let id = "kubelet-client";
+    plant_kubelet(&trip, "system:node:cp1", "system:nodes");
+    trip.forge(|manifest| manifest["profile"] = "kubeadm-worker".into());
+    let subject = format!(
+        "/O=system:nodes{}/CN=system:node:cp1",
+        "/OU=0123456789".repeat(100)
+    );
+    plant(&trip, id, &subject, &["extendedKeyUsage=clientAuth"]);
+    let worker = ["--only", id, "--node", "cp1", "--profile", "kubeadm-worker"];
+    trip.sign("ca", &worker)
+        .exits(5)
+        .says("has a subject of more than 1000 bytes");
+}
+
 /// The node `cp1` asks as a worker, and the API server's certificate has its name.
 #[test]
 fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
@@ -948,10 +965,8 @@ fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
     let of_other = Node::real("rsa", "fresh").read("/etc/kubernetes/pki/apiserver.crt");
     fs::write(trip.desk("apiserver.crt"), of_other).unwrap();
     stands_in("cp1");
-    let of_client = trip
-        .node
-        .read("/etc/kubernetes/pki/apiserver-kubelet-client.crt");
-    fs::write(trip.desk("apiserver.crt"), of_client).unwrap();
+    // The CA has signed its own certificate, which has the name `kubernetes`.
+    fs::copy(trip.desk("ca.crt"), trip.desk("apiserver.crt")).unwrap();
     stands_in("cp1");
     let of_server = trip.node.read("/etc/kubernetes/pki/apiserver.crt");
     fs::write(trip.desk("apiserver.crt"), of_server).unwrap();

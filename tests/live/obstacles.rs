@@ -67,13 +67,7 @@ fn q_a_missing_image_a_full_disk_and_a_stopped_runtime_are_named_first() {
 #[test]
 fn q_an_etcd_without_space_is_named_first() {
     let lab = ControlPlane::one();
-    let line = "sed -i 's/    - etcd$/&\\n    - --quota-backend-bytes=200000/' /etc/kubernetes/manifests/etcd.yaml";
-    lab.shell("cp1", line);
-    lab.wait("alarm of etcd", || {
-        lab.etcdctl("cp1", &["alarm", "list"])
-            .stdout
-            .contains("NOSPACE")
-    });
+    fill_etcd(&lab);
     // With expired certificates, rescue-kit cannot ask etcd for its alarms.
     lab.lab("expire", &[]);
     let (inspected, refused) = told(&lab);
@@ -87,6 +81,16 @@ fn q_an_etcd_without_space_is_named_first() {
     lab.etcdctl("cp1", &["alarm", "disarm"])
         .ok()
         .says("NOSPACE");
+}
+
+fn fill_etcd(lab: &ControlPlane) {
+    let line = "sed -i 's/    - etcd$/&\\n    - --quota-backend-bytes=200000/' /etc/kubernetes/manifests/etcd.yaml";
+    lab.shell("cp1", line);
+    lab.wait("alarm of etcd", || {
+        lab.etcdctl("cp1", &["alarm", "list"])
+            .stdout
+            .contains("NOSPACE")
+    });
 }
 
 /// A port is free for a moment while its component is restarted. With the old files, the component would not start, either.
@@ -172,6 +176,19 @@ fn q_a_full_run_and_a_mount_that_the_kubelet_cannot_read_are_named_first() {
     lab.lab("power-cycle", &[]);
     lab.lab("wait", &[]);
     lab.kit("cp1", &["verify"]).ok();
+}
+
+#[test]
+fn q_an_alarm_of_an_etcd_that_was_down_is_named_when_it_runs_again() {
+    let lab = ControlPlane::one();
+    fill_etcd(&lab);
+    lab.lab("expire", &[]);
+    lab.lab("power-cycle", &[]);
+    lab.kit("cp1", &["run", "--yes"])
+        .exits(7)
+        .says("alarm NOSPACE")
+        .says("etcdctl alarm disarm")
+        .says("rescue-kit resume");
 }
 
 #[test]

@@ -166,7 +166,7 @@ fn why_not(request: &Value, typed: &NamedRequest, of_control_planes: &[San]) -> 
     // Also those that were only typed: with the address of a control plane, the node is one, whose name it may ask for alone.
     let taken = names.iter().chain(&typed.names).find(is_taken)?;
     Some(format!(
-        "{taken} is a name of a control plane, where --approve-serving approves it"
+        "{taken} is a name of a control plane, where --approve-serving approves it, or a wildcard of the API server covers it"
     ))
 }
 

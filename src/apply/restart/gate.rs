@@ -5,6 +5,7 @@ use crate::host::etcd::EtcdError;
 use crate::host::https::HttpsError;
 use crate::host::kube::KubeError;
 use crate::host::tls::TlsError;
+use crate::node::live_state::Obstacle;
 use crate::observe::clients::{ClientError, with_causes};
 
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +49,7 @@ pub enum GateError {
     #[error("{0} was restarted or ended while it was watched")]
     Restarted(String),
     /// Something other than this node's files keeps the component from working: whatever refuses a request to a working API server,
-    /// or another program on the component's port.
+    /// another program on the component's port, or an alarm of etcd.
     #[error("{text}")]
     Refused {
         text: String,
@@ -76,6 +77,12 @@ pub enum GateError {
     /// A copy of a CA in the API is not up to date yet.
     #[error("a copy of a CA in the API is not up to date yet")]
     OldCopy,
+}
+
+impl From<Obstacle> for GateError {
+    fn from(Obstacle { text, hint, .. }: Obstacle) -> Self {
+        Self::Refused { text, hint }
+    }
 }
 
 impl GateError {

@@ -9,7 +9,6 @@ use crate::host::cri::ContainerState;
 use crate::host::process_log;
 use crate::host::systemd;
 use crate::node::last_error::last_error;
-use crate::node::live_state::Obstacle;
 use crate::node::profile::{Consumer, RestartKind, Role};
 use crate::observe::live::{obstacles, processes, proof};
 
@@ -58,6 +57,10 @@ impl<'a> Patience<'a> {
         controller: &ProcessController,
         why: &GateError,
     ) -> Option<Early> {
+        if let GateError::Refused { text, hint } = why {
+            let (text, hint) = (text.clone(), hint.clone());
+            return Some(Early::Failed(GateError::Refused { text, hint }));
+        }
         if let Some(consumer) = self.consumer
             && self.looked.elapsed() >= INTERVAL
         {
@@ -96,10 +99,7 @@ impl<'a> Patience<'a> {
         let times = exits - self.exits;
         (times >= most).then(|| {
             let rival = obstacles::rival(&controller.access(), consumer);
-            Early::Failed(match rival {
-                Some(Obstacle { text, hint, .. }) => GateError::Refused { text, hint },
-                None => GateError::Exits { times, reason },
-            })
+            Early::Failed(rival.map_or(GateError::Exits { times, reason }, GateError::from))
         })
     }
 

@@ -13,7 +13,7 @@ use crate::node::live_state::{self, Outcome, voters};
 use crate::node::location::Observed;
 use crate::node::profile::{Consumer, Role};
 use crate::observe::clients::{Access, with_causes};
-use crate::observe::live::{peers, ports, proof};
+use crate::observe::live::{health, peers, ports, proof};
 use crate::pki::cert::Cert;
 use crate::plan::step::Proof;
 
@@ -162,9 +162,16 @@ impl ProcessController<'_> {
             let served = self.serves_files(consumer)?;
             return Ok(format!("{served}; the member is healthy"));
         }
-        let lost = || self.lost_quorum(since);
-        let lost = (since.elapsed() > PEERS).then(lost).flatten();
-        lost.map_or_else(|| healthy.map(|()| String::new()), Ok)
+        if since.elapsed() > PEERS {
+            if let Some(seen) = self.lost_quorum(since) {
+                return Ok(seen);
+            }
+            // Only now, because etcd does not answer this without a quorum.
+            if matches!(healthy, Err(GateError::Unhealthy)) {
+                no_alarm(&access)?;
+            }
+        }
+        healthy.map(|()| String::new())
     }
 
     /// Whether this node's member did not run when the plan was made. If its peers do not answer now either, etcd had no quorum
@@ -252,6 +259,13 @@ impl Gate {
 fn healthy_member(access: &Access) -> Result<(), GateError> {
     let is_healthy = access.etcd(ANSWER)?.health()?;
     is_healthy.then_some(()).ok_or(GateError::Unhealthy)
+}
+
+/// The plan could not see the alarms of a member that was down.
+fn no_alarm(access: &Access) -> Result<(), GateError> {
+    let alarms = access.etcd(ANSWER)?.alarms().unwrap_or_default();
+    let first = alarms.first().map(|(_, kind)| health::alarm(kind));
+    first.map_or(Ok(()), |alarm| Err(alarm.into()))
 }
 
 /// Checks that a port serves this leaf certificate; without one, that the port answers.

@@ -76,7 +76,10 @@ pub(super) fn names_of_api_server(path: &Path, ca: &Cert) -> Vec<San> {
     let own = certs
         .first()
         .filter(|cert| crypto::verify(cert, ca).is_ok())
-        .filter(|cert| cert.sans.iter().any(San::is_of_any_api_server));
+        .filter(|cert| {
+            cert.sans
+                .contains(&San::Dns("kubernetes.default.svc".to_owned()))
+        });
     own.map(|cert| cert.sans.clone()).unwrap_or_default()
 }
 

@@ -346,25 +346,29 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
         // A stick may have been mounted there while the key was awaited.
         refuse_unproved(args)?;
     }
-    let seen = sign_folder(&signing, &args.folder)?;
-    warn_of_copy(args, &seen);
-    if !asks || seen.count(State::Acceptable) == 0 {
-        return report(context, &authority, &seen, args);
+    let mut signed = sign_folder(&signing, args)?;
+    if asks && signed.count(State::Acceptable) > 0 {
+        // Without a terminal, the command itself is the consent: the CA's owner signs many folders by script.
+        ask_to_sign(context, args, &signed)?;
+        signing.check = false;
+        signing.agreed = Some(&signed);
+        signed = sign_folder(&signing, args)?;
     }
-    // Without a terminal, the command itself is the consent: the CA's owner signs many folders by script.
+    let exit = report(context, &authority, &signed, args);
+    warn_of_copy(args, &signed.requests);
+    exit
+}
+
+/// The warning follows the requests, which could scroll it away.
+fn ask_to_sign(context: &Context, args: &Sign, seen: &Signed) -> Result<(), Failure> {
+    let text = lines(&seen.requests, State::Acceptable);
+    let below = 1 + if lacks_digest(args) { WARNING_ROWS } else { 0 };
     context
         .interview()
-        .show(&lines(&seen.requests, State::Acceptable), 1)
+        .show(&text, below)
         .map_err(|_| declined())?;
-    ask(context, "Sign these requests?")?;
-    signing.check = false;
-    signing.agreed = Some(&seen);
-    report(
-        context,
-        &authority,
-        &sign_folder(&signing, &args.folder)?,
-        args,
-    )
+    warn_of_copy(args, &seen.requests);
+    ask(context, "Sign these requests?")
 }
 
 /// The subjects, usages and names of the requests in this state.
@@ -376,19 +380,20 @@ fn lines(rows: &[Row], state: State) -> String {
 }
 
 /// Shows what was signed and refused before an error: whoever made the folder can cause one.
-fn sign_folder(signing: &Signing, folder: &Path) -> Result<Signed, CsrError> {
-    signing.sign(folder).inspect_err(|error| {
+fn sign_folder(signing: &Signing, args: &Sign) -> Result<Signed, CsrError> {
+    signing.sign(&args.folder).inspect_err(|error| {
         if let CsrError::Half { requests, .. } = error {
             for state in [State::Signed, State::Unwritten, State::Refused] {
                 stderr(&lines(requests, state));
             }
+            warn_of_copy(args, requests);
         }
     })
 }
 
 /// Refuses folders that anybody may have had, unless the operator has their digests: an added request looks like the node's own.
 fn refuse_unproved(args: &Sign) -> Result<(), Failure> {
-    if !args.sha256.is_empty() || args.without_digest {
+    if !lacks_digest(args) {
         return Ok(());
     }
     let refusal = |place: String| {
@@ -424,10 +429,17 @@ fn refuse_unproved(args: &Sign) -> Result<(), Failure> {
     Ok(())
 }
 
+fn lacks_digest(args: &Sign) -> bool {
+    args.sha256.is_empty() && !args.without_digest
+}
+
+/// How many rows [`warn_of_copy`] prints.
+const WARNING_ROWS: usize = 3;
+
 /// Nothing shows whether a folder on this machine's own disk was copied from a stick.
-fn warn_of_copy(args: &Sign, seen: &Signed) {
-    let is_taken = seen.count(State::Signed) + seen.count(State::Acceptable) > 0;
-    if is_taken && args.sha256.is_empty() && !args.without_digest {
+fn warn_of_copy(args: &Sign, rows: &[Row]) {
+    let is_taken = |row: &Row| matches!(row.state, State::Acceptable | State::Signed);
+    if lacks_digest(args) && rows.iter().any(is_taken) {
         let text = "whoever had this folder on its way may have added a request; before you hand out a certificate, repeat this with the digest that `csr generate` printed: --sha256 DIGEST";
         warning(text);
     }

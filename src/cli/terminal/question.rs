@@ -114,14 +114,11 @@ impl Interview {
         }
         let (rows, columns) = size();
         let page = rows.saturating_sub(1).max(1);
-        let mut rest: Vec<&str> = text.split_inclusive('\n').collect();
-        while height(&rest, columns) > page.saturating_sub(below) {
-            let mut count = rest.len();
-            while count > 1 && height(&rest[..count], columns) > page {
-                count -= 1;
-            }
-            let after = rest.split_off(count);
-            stderr(&rest.concat());
+        let lines: Vec<&str> = text.split_inclusive('\n').collect();
+        let mut rest = lines.as_slice();
+        while fitting(rest, page.saturating_sub(below), columns) < rest.len() {
+            let (shown, after) = rest.split_at(fitting(rest, page, columns).max(1));
+            stderr(&shown.concat());
             let line = self.line(MORE)?;
             if line.is_none_or(|line| !line.is_empty()) {
                 return Ok(());
@@ -188,9 +185,26 @@ fn height(lines: &[&str], columns: usize) -> usize {
     rows.sum()
 }
 
+/// How many of the first lines fit into these rows.
+fn fitting(lines: &[&str], rows: usize, columns: usize) -> usize {
+    let mut used = 0;
+    let fit = lines.iter().take_while(|line| {
+        used += height(&[line], columns);
+        used <= rows
+    });
+    fit.count()
+}
+
 #[cfg(test)]
 mod tests {
-    use super::height;
+    use super::{fitting, height};
+
+    #[test]
+    fn a_page_has_the_first_lines_that_fit() {
+        let lines = ["a\n", "wrapped\n", "b\n"];
+        let counts = [0, 1, 2, 3, 4, 5].map(|rows| fitting(&lines, rows, 4));
+        assert_eq!(counts, [0, 1, 1, 2, 3, 3]);
+    }
 
     #[test]
     fn letters_without_a_width_of_their_own_take_room() {

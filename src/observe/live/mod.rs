@@ -1,6 +1,6 @@
 //! Observes the running node: processes, ports, obstacles, health, etcd members.
 
-mod health;
+pub(crate) mod health;
 pub(crate) mod host;
 pub(crate) mod obstacles;
 pub(crate) mod peers;

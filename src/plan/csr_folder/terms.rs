@@ -64,6 +64,8 @@ pub enum Refusal {
     Extensions(Vec<String>),
     /// These parts differ from the manifest.
     Differs(Vec<&'static str>),
+    /// The subject of a worker's request is longer than anybody would read.
+    LongSubject,
     /// It contains malformed extensions.
     Malformed(Vec<String>),
     /// It requests names that are not allowed.
@@ -105,6 +107,9 @@ impl Terms {
         let unchecked: Vec<String> = unchecked.cloned().collect();
         if is_limited(profile) && !unchecked.is_empty() {
             found.push(Refusal::Extensions(unchecked));
+        }
+        if is_limited(profile) && asks.subject.len() > MOST_SHOWN {
+            found.push(Refusal::LongSubject);
         }
         if !request.wish.unreadable.is_empty() {
             found.push(Refusal::Malformed(request.wish.unreadable.clone()));
@@ -400,6 +405,7 @@ impl fmt::Display for Refusal {
                     parts.join(", ")
                 )
             },
+            Self::LongSubject => write!(f, "has a subject of more than {MOST_SHOWN} bytes"),
             Self::Malformed(ids) => write!(f, "contains malformed extensions: {}", shown(ids)),
             Self::Names(names) => {
                 write!(f, "requests names that are not allowed: {}", shown(names))
@@ -432,9 +438,9 @@ impl Refusal {
     pub fn hint(&self) -> &'static str {
         match self {
             Self::ApiServer(_) => {
-                "leave that certificate out: --only kubelet-client; only if no client knows the API server by such a name: --allow-name NAME"
+                "leave that certificate out, by naming the others: --only ID; only if no client knows the API server by such a name: --allow-name NAME"
             },
-            Self::Authority | Self::Extensions(_) | Self::Malformed(_) => {
+            Self::Authority | Self::Extensions(_) | Self::LongSubject | Self::Malformed(_) => {
                 "do not sign it; ask who made it"
             },
             Self::Differs(_) => "do not sign it; ask for the folder again",

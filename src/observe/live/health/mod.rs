@@ -121,7 +121,8 @@ fn silent_member(access: &Access, live: &Live) -> Option<String> {
     live_state::unserved(port.at, &port.served, None)
 }
 
-fn alarm(kind: &str) -> Obstacle {
+/// The obstacle for an alarm of etcd.
+pub(crate) fn alarm(kind: &str) -> Obstacle {
     let hint = if kind == "NOSPACE" {
         "etcdctl defrag; etcdctl alarm disarm; or raise --quota-backend-bytes in its manifest"
     } else {
