@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -92,6 +93,11 @@ pub fn connect(at: SocketAddr, within: Duration) -> io::Result<TcpStream> {
         Err(Errno::INPROGRESS) => Err(ErrorKind::TimedOut.into()),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Whether this is a Unix socket on which no process listens any more.
+pub fn is_stale(socket: &Path) -> bool {
+    UnixStream::connect(socket).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
 /// Whether a program can still connect to another one on this machine: a user could hold all local ports.

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::host::command;
+use crate::node::last_error::NEAR_LINE_MAX;
 
 const PROGRAMS: [&str; 2] = ["/usr/bin/journalctl", "/bin/journalctl"];
 
@@ -18,7 +19,14 @@ const TAIL: u64 = 64 << 10;
 /// The last messages of a systemd unit; empty if there is no journal.
 pub fn of_unit(unit: &str) -> String {
     let program = PROGRAMS.into_iter().find(|path| Path::new(path).exists());
-    let options = ["--quiet", "--no-pager", "--output=cat", "--lines=100"];
+    // The newest first, because only the beginning of a long output is kept.
+    let options = [
+        "--quiet",
+        "--no-pager",
+        "--output=cat",
+        "--lines=100",
+        "--reverse",
+    ];
     let unit = format!("--unit={unit}");
     let words: Vec<&str> = program
         .into_iter()
@@ -26,7 +34,22 @@ pub fn of_unit(unit: &str) -> String {
         .chain([unit.as_str()])
         .collect();
     command::run(&words, &[("LC_ALL", "C")], TIMEOUT)
-        .map_or_else(|_| String::new(), |said| said.stdout)
+        .map_or_else(|_| String::new(), |said| oldest_first(&said.stdout))
+}
+
+/// If the output was cut off, its last line is incomplete, and those before it may be further pieces of that message.
+fn oldest_first(output: &str) -> String {
+    let lines = output.lines().rev();
+    let pieces = lines
+        .clone()
+        .skip(1)
+        .take_while(|line| line.len() > NEAR_LINE_MAX);
+    let cut = if output.len() < command::KEPT {
+        0
+    } else {
+        2 + pieces.count()
+    };
+    lines.skip(cut).flat_map(|line| [line, "\n"]).collect()
 }
 
 /// The end of a container's log; empty if the file cannot be read.
@@ -53,6 +76,19 @@ fn whole(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_newest_lines_of_a_journal_outlast_long_older_ones() {
+        assert_eq!(oldest_first("last\nfirst\n"), "first\nlast\n");
+        let cut = format!(
+            "last\nearlier\npanic: chosen\n{}",
+            "x".repeat(command::KEPT)
+        );
+        assert_eq!(oldest_first(&cut), "earlier\nlast\n");
+        let piece = "x".repeat(48 << 10);
+        let cut = format!("last\npanic: chosen\n{piece}\n{piece}");
+        assert_eq!(oldest_first(&cut[..command::KEPT]), "last\n");
+    }
 
     #[test]
     fn reads_the_end_of_a_long_log() {

@@ -44,7 +44,7 @@ fn messages(log: &str) -> Vec<String> {
 }
 
 /// journald cuts a message after 48 KiB without a mark, and removes blanks at the cut (`journald.conf(5)`, `LineMax=`).
-const NEAR_LINE_MAX: usize = 32 << 10;
+pub const NEAR_LINE_MAX: usize = 32 << 10;
 
 /// Removes `2026-12-17T11:41:33.123456789Z stderr F ` (kubernetes/kubernetes, `pkg/kubelet/kuberuntime/logs`). Also returns whether the
 /// message goes on in the next line.
@@ -119,7 +119,13 @@ fn of_klog(line: &str) -> Option<(bool, String)> {
     if said == "command failed" {
         return Some((true, error));
     }
-    Some((is_fatal, format!("{said}: {error}")))
+    // The kubelet exits after these, too (`pkg/kubelet/kubelet.go`, `initializeRuntimeDependentModules`).
+    let is_last = [
+        "Failed to start cAdvisor",
+        "Failed to start ContainerManager",
+    ]
+    .contains(&said);
+    Some((is_fatal || is_last, format!("{said}: {error}")))
 }
 
 /// The text of a string that Go quoted, up to its end; another text up to the next blank.
@@ -152,6 +158,16 @@ mod tests {
         assert_eq!(
             last_error(&format!("{}\npanic: chosen", "x".repeat(48 << 10))),
             None
+        );
+    }
+
+    #[test]
+    fn the_kubelet_exits_when_cadvisor_does_not_start() {
+        let log = "E1217 11:41:33.1 1 kubelet.go:1] \"Failed to start cAdvisor\" err=\"too long\"\n\
+            E1217 11:41:43.1 2 server.go:1] \"Failed to set rlimit\" err=\"denied\"";
+        assert_eq!(
+            last_error(log).unwrap(),
+            "Failed to start cAdvisor: too long"
         );
     }
 

@@ -232,8 +232,8 @@ fn classify(
         _ => return Ok(None),
     };
     let kind = match chain.present() {
-        _ if path.ends_with("pki/kubelet.crt") => FoundKind::KubeletServing,
-        _ if is_old_kubelet(&path) => FoundKind::KubeletOld,
+        _ if !bounds.is_of_user && path.ends_with("pki/kubelet.crt") => FoundKind::KubeletServing,
+        _ if !bounds.is_of_user && is_old_kubelet(&path) => FoundKind::KubeletOld,
         Some(chain) if chain.len() > 1 && chain.iter().all(|cert| cert.is_ca) => FoundKind::Bundle,
         _ => FoundKind::Certificate,
     };

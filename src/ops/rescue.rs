@@ -833,11 +833,17 @@ fn undo(
     let way_on = |run: &Run| outage::way_on(&name, run, &target.disk, target.look.now);
     // While the kubelet is stopped, no component can recover, so this does not wait.
     let is_held = apply::is_holding(&run);
-    let is_well = !is_held
-        && journal::has_restarted(&run.plan, run.records())
-        && (baseline.is_empty() || is_healthy_again(target, &baseline, RECOVERY));
+    let patience = match &source {
+        ApplyError::Converge(error) if error.is_of_exiting_kubelet() => Duration::ZERO,
+        _ => RECOVERY,
+    };
+    let is_well = || {
+        !is_held
+            && journal::has_restarted(&run.plan, run.records())
+            && is_healthy_again(target, &baseline, patience)
+    };
     let is_refused = matches!(&source, ApplyError::Converge(error) if error.is_refusal());
-    if is_well || is_refused || needs_new_files(target, &run, context) {
+    if is_refused || is_well() || needs_new_files(target, &run, context) {
         let remedy = Box::new(way_on(&run).after(&cause_hint(&source)));
         // If the kubelet cannot be started, `resume` starts it.
         apply::release(&mut run, &uninterrupted(context)).unwrap_or_default();

@@ -210,9 +210,15 @@ fn obstacles(verification: &Verification, inventory: &Inventory) -> Vec<Reason> 
     } else {
         Concern::Node
     };
+    // The kubelet or the pods work only until their next start.
+    let of_host = live
+        .obstacles
+        .iter()
+        .filter(|one| one.kind == ObstacleKind::Host);
     let all = taken
         .map(|one| (one, Concern::Node))
-        .chain(live.hiding().map(|one| (one, of_hidden)));
+        .chain(live.hiding().map(|one| (one, of_hidden)))
+        .chain(of_host.map(|one| (one, Concern::Other)));
     let reason = |(obstacle, concern): (&Obstacle, Concern)| Reason {
         concern,
         subject: obstacle.subject.clone(),

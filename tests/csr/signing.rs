@@ -922,20 +922,20 @@ fn a_worker_does_not_fill_the_screen_with_its_subject() {
 fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
     let trip = Trip::generated("p256");
     let id = "kubelet-client";
-    let asks_for = |usage: &str| {
+    let asks_for = |usage: &str, name: &str| {
         plant_kubelet(&trip, "system:node:cp1", "system:nodes");
         trip.forge(|manifest| {
             manifest["profile"] = "kubeadm-worker".into();
             let index = entry(manifest, id);
             let entry = &mut manifest["requests"][index];
-            entry["sans"] = serde_json::json!(["dns:cp1", "ip:10.96.0.1"]);
+            entry["sans"] = serde_json::json!([format!("dns:{name}"), "ip:10.96.0.1"]);
             entry["extended_usages"] = serde_json::json!([usage]);
             entry["extensions"] = serde_json::json!(["2.5.29.15", "2.5.29.37", "2.5.29.17"]);
         });
         let wishes = [
             "keyUsage=critical,digitalSignature",
             &format!("extendedKeyUsage={usage}"),
-            "subjectAltName=DNS:cp1,IP:10.96.0.1",
+            &format!("subjectAltName=DNS:{name},IP:10.96.0.1"),
         ];
         plant(&trip, id, "/O=system:nodes/CN=system:node:cp1", &wishes);
     };
@@ -959,7 +959,7 @@ fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
             "leave that certificate out",
         )
     };
-    asks_for("serverAuth");
+    asks_for("serverAuth", "cp1");
     stands_in("cp1");
     // The CA of another cluster has the same name.
     let of_other = Node::real("rsa", "fresh").read("/etc/kubernetes/pki/apiserver.crt");
@@ -972,6 +972,7 @@ fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
     fs::write(trip.desk("apiserver.crt"), of_server).unwrap();
     stands_in("10.96.0.1, cp1");
     // On a stick, it may be an earlier one with fewer names.
+    asks_for("serverAuth", "later");
     let script = r#"mkdir held; truncate --size 8M image; mkfs.ext4 -q image; mount -o loop,nosymfollow image held
         cp ca.crt apiserver.crt held; exec "$@" --ca-cert held/ca.crt"#;
     let (folder, key) = (trip.stick(), trip.desk("ca.key"));
@@ -991,14 +992,15 @@ fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
     let desk = std::path::Path::new(&key).parent().unwrap();
     crate::harness::other("unshare", &[&sign[..], &allowing("10.*")].concat(), desk)
         .exits(5)
-        .says("stand in for the API server: cp1");
+        .says("stand in for the API server: 10.96.0.1, later");
+    asks_for("serverAuth", "cp1");
     let both = [
         &allowing("cp1")[..],
         &["--allow-name", "10.96.0.1", "--check"],
     ]
     .concat();
     trip.sign("ca", &both).exits(0);
-    asks_for("clientAuth");
+    asks_for("clientAuth", "cp1");
     trip.sign("ca", &allowing("10.*")).exits(0);
 }
 

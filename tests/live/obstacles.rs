@@ -197,6 +197,9 @@ fn q_a_rollback_stops_nothing_that_would_not_start_again() {
     lab.kit("cp1", &["run", "--all", "--yes", "--restart", "always"])
         .ok();
     lab.shell("cp1", ODD_MOUNT);
+    lab.kit("cp1", &["verify"])
+        .says("works, but")
+        .says("would exit at its start");
     for how in ["--check", "--yes"] {
         let refused = lab.kit("cp1", &["rollback", how]);
         refused
@@ -227,18 +230,31 @@ fn q_a_mount_that_appears_during_the_run_is_named() {
     lab.assert_recovered("cp1");
 }
 
-/// The kubelet passes its check, and exits before it has started a pod.
-#[test]
-fn q_a_kubelet_that_keeps_exiting_is_named_instead_of_the_pod() {
-    let lab = ControlPlane::one();
+/// The kubelet serves its port, and exits before it has started a pod.
+fn rescue_while_the_kubelet_exits(lab: &ControlPlane, awaited: &str) {
     lab.shell("cp1", &format!("{GROUPS}; {NEST}"));
     lab.lab("expire", &[]);
     let run = lab.kit("cp1", &["run", "--yes"]);
     lab.shell("cp1", &format!("{GROUPS}; {UNNEST}"));
     run.exits(7)
+        .says(&format!("{awaited} did not come back"))
         .says("because the kubelet keeps exiting")
         .says("rescue-kit explain")
+        .says("reboot the node")
         .says("rescue-kit resume");
     lab.kit("cp1", &["resume", "--yes"]).exits(0);
     lab.assert_recovered("cp1");
+}
+
+#[test]
+fn q_a_kubelet_does_not_pass_its_check_before_it_has_finished_its_start() {
+    rescue_while_the_kubelet_exits(&ControlPlane::one(), "kubelet");
+}
+
+#[test]
+fn q_a_kubelet_that_keeps_exiting_is_named_instead_of_the_pod() {
+    let lab = ControlPlane::one();
+    // Without it, nothing shows that the kubelet is still starting.
+    lab.shell("cp1", "rm /var/lib/kubelet/device-plugins/kubelet.sock");
+    rescue_while_the_kubelet_exits(&lab, "kube-controller-manager");
 }

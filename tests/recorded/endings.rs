@@ -94,10 +94,9 @@ fn errors() -> Vec<RescueError> {
         ApplyError::Converge(ConvergeError::Unproved {
             who: "kubelet".to_owned(),
             within: 12,
-            why: Box::new(GateError::Exits {
-                times: 2,
-                reason: "unknown flag: --container-runtime".to_owned(),
-            }),
+            why: Box::new(GateError::KubeletExits(
+                "unknown flag: --container-runtime".to_owned(),
+            )),
         })
     };
     let plan = || "plan.json".to_owned();

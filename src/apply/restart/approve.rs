@@ -159,15 +159,15 @@ fn why_not(request: &Value, typed: &NamedRequest, of_control_planes: &[San]) -> 
     if let Some(other) = names.iter().find(|name| !typed.names.contains(name)) {
         return Some(format!("it also asks for {other}"));
     }
-    if let Some(name) = names.iter().find(|name| name.is_of_any_api_server()) {
-        return Some(format!("clients may know the API server as {name}"));
-    }
     let is_taken = |name: &&San| of_control_planes.iter().any(|own| own.covers(name));
     // Also those that were only typed: with the address of a control plane, the node is one, whose name it may ask for alone.
-    let taken = names.iter().chain(&typed.names).find(is_taken)?;
-    Some(format!(
-        "{taken} is a name of a control plane, where --approve-serving approves it, or a wildcard of the API server covers it"
-    ))
+    if let Some(taken) = names.iter().chain(&typed.names).find(is_taken) {
+        return Some(format!(
+            "{taken} is a name of a control plane, where --approve-serving approves it, or a wildcard of the API server covers it"
+        ));
+    }
+    let usual = names.iter().find(|name| name.is_of_any_api_server())?;
+    Some(format!("clients may know the API server as {usual}"))
 }
 
 #[cfg(test)]

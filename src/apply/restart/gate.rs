@@ -22,7 +22,7 @@ pub enum GateError {
     FormerHolder(String),
     #[error(transparent)]
     Kube(#[from] KubeError),
-    /// A pod does not run; contains the kubelet's last error.
+    /// The kubelet or a pod does not run; contains the kubelet's last error.
     #[error("does not run, because the kubelet keeps exiting: {0}")]
     KubeletExits(String),
     /// The lease was deleted while it was watched.
@@ -58,6 +58,8 @@ pub enum GateError {
     },
     #[error("{} do not report: {}", .0.len(), .0.join(", "))]
     SilentNodes(Vec<String>),
+    #[error("has not finished its start: nothing listens on {0}")]
+    Starting(&'static str),
     #[error("does not run")]
     Stopped,
     #[error("not every lease was renewed {0} times by one holder yet")]
@@ -105,7 +107,12 @@ impl GateError {
     /// What the operator can do about it; empty if the message says all.
     pub fn hint(&self) -> String {
         match self {
-            Self::Exits { reason, .. } | Self::KubeletExits(reason) => runbook::explanation(reason).unwrap_or_default(),
+            Self::Exits { reason, .. } => runbook::explanation(reason).unwrap_or_default(),
+            // A user can cause that in many ways, and can choose or hide the error.
+            Self::KubeletExits(reason) => {
+                let known = runbook::explanation(reason).map_or_else(String::new, |how| format!("{how}; "));
+                format!("{known}if a user's mounts or control groups may be the cause, lock him out and reboot the node")
+            },
             Self::Refused { hint, .. } => hint.clone(),
             Self::SilentNodes(_) => {
                 "to go on without a node, whose pods are then evicted: kubectl -n kube-node-lease delete lease NODE".to_owned()

@@ -295,6 +295,11 @@ impl ConvergeError {
         }
     }
 
+    /// Whether the kubelet keeps exiting, so that no stopped pod returns.
+    pub fn is_of_exiting_kubelet(&self) -> bool {
+        matches!(self, Self::Unproved { why, .. } if matches!(**why, GateError::KubeletExits(_)))
+    }
+
     /// Whether the component cannot work whatever its files are.
     pub fn is_refusal(&self) -> bool {
         matches!(self, Self::Unproved { why, .. } if matches!(**why, GateError::Refused { .. }))

@@ -99,7 +99,11 @@ impl<'a> Patience<'a> {
         let times = exits - self.exits;
         (times >= most).then(|| {
             let rival = obstacles::rival(&controller.access(), consumer);
-            Early::Failed(rival.map_or(GateError::Exits { times, reason }, GateError::from))
+            Early::Failed(match rival {
+                Some(rival) => rival.into(),
+                None if consumer.role == Some(Role::Kubelet) => GateError::KubeletExits(reason),
+                None => GateError::Exits { times, reason },
+            })
         })
     }
 

@@ -1,6 +1,7 @@
 //! Checks that a component has restarted, serves the certificates in its files and works.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::apply::journal::Converged;
@@ -8,7 +9,7 @@ use crate::apply::restart::control::millis;
 use crate::apply::restart::wait::{Stopped, Wait, Waited};
 use crate::apply::restart::{ANSWER, ConvergeError, GateError, ProcessController, TICK};
 use crate::diagnose::quorum;
-use crate::host::clock;
+use crate::host::{clock, listener};
 use crate::node::live_state::{self, Outcome, voters};
 use crate::node::location::Observed;
 use crate::node::profile::{Consumer, Role};
@@ -21,6 +22,10 @@ use crate::plan::step::Proof;
 const PEERS: Duration = Duration::from_secs(3);
 /// How long etcd's client port may take to work after its peer port does, while the members elect a leader.
 const ELECTION: Duration = Duration::from_secs(20);
+
+/// The kubelet opens this socket after cAdvisor and the container manager have started, whose failures make it exit. It serves its port
+/// and renews its lease before that. `--root-dir` does not change the path (kubernetes/kubelet, `pkg/apis/deviceplugin/v1beta1/constants.go`).
+const LAST_SOCKET: &str = "/var/lib/kubelet/device-plugins/kubelet.sock";
 
 impl ProcessController<'_> {
     /// Waits until a component passes its checks. If it should reload its files by itself but does not, restarts it once.
@@ -51,9 +56,8 @@ impl ProcessController<'_> {
         for gate in self.gates(consumer, &proof) {
             let passed = self.wait(&wait, || gate.look(self, consumer));
             let passed = passed.map_err(|why| self.failure(consumer, why))?;
-            done.seen.push(match passed {
-                Waited::Passed(seen) | Waited::Unseen(seen) => seen,
-            });
+            let (Waited::Passed(seen) | Waited::Unseen(seen)) = passed;
+            done.seen.extend((!seen.is_empty()).then_some(seen));
         }
         done.after = self.name_of(consumer);
         done.local = self.local.get();
@@ -98,7 +102,8 @@ impl ProcessController<'_> {
             Some(Role::ApiServer | Role::Controller) if only_local => {},
             Some(Role::ApiServer) => gates.extend([Gate::Serves, Gate::Ready, Gate::Write]),
             Some(Role::Controller) => gates.extend([Gate::Serves, Gate::Lease]),
-            Some(Role::Kubelet) | None => gates.push(Gate::Serves),
+            Some(Role::Kubelet) => gates.extend([Gate::Serves, Gate::Started]),
+            None => gates.push(Gate::Serves),
         }
         gates
     }
@@ -235,6 +240,8 @@ enum Gate {
     Ready,
     /// It serves the certificates in its files.
     Serves,
+    /// It is a kubelet that has finished its start.
+    Started,
     /// It accepts a write.
     Write,
 }
@@ -251,6 +258,10 @@ impl Gate {
             Self::Member(since) => actor.member(consumer, *since),
             Self::Ready => actor.ready(),
             Self::Serves => actor.serves_files(consumer),
+            Self::Started if listener::is_stale(Path::new(LAST_SOCKET)) => {
+                Err(GateError::Starting(LAST_SOCKET))
+            },
+            Self::Started => Ok(String::new()),
             Self::Write => actor.write(),
         }
     }

@@ -7,7 +7,7 @@ use crate::apply::restart::patience::{Early, Patience};
 use crate::apply::restart::{ConvergeError, GateError, ProcessController};
 use crate::host::clock;
 use crate::node::live_state::Obstacle;
-use crate::node::profile::{Consumer, Role};
+use crate::node::profile::Consumer;
 use crate::observe::clients::with_causes;
 use crate::observe::live::host;
 
@@ -94,11 +94,11 @@ impl ProcessController<'_> {
 
     /// What a user did to the node since the plan explains why the kubelet or a pod does not start, but no other failure.
     fn cause(&self, wait: &Wait, why: GateError) -> GateError {
-        let is_down = wait.consumer.is_some_and(|consumer| match why {
-            GateError::KubeletExits(_) | GateError::Stopped => true,
-            GateError::Exits { .. } => consumer.role == Some(Role::Kubelet),
-            _ => false,
-        });
+        let is_down = wait.consumer.is_some()
+            && matches!(
+                why,
+                GateError::KubeletExits(_) | GateError::Starting(_) | GateError::Stopped
+            );
         let obstacles = is_down.then(|| host::obstacles(self.disk, self.profile));
         match obstacles.into_iter().flatten().next() {
             Some(Obstacle { text, hint, .. }) => GateError::Refused {

@@ -15,6 +15,7 @@ use crate::pki::key::PrivateKey;
 use crate::pki::name::{printable, quoted_path};
 use crate::pki::pem;
 use crate::pki::san::San;
+use crate::plan::csr_folder::terms::ApiServerNames;
 
 pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Failure> {
     let unusable = |error: &dyn std::error::Error, hint: &str| {
@@ -63,24 +64,20 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
 }
 
 /// The names in the certificate that this CA gave the API server. On a control plane, it lies beside that of the CA; elsewhere there are none.
-pub(super) fn names_of_api_server(path: &Path, ca: &Cert) -> Vec<San> {
+pub(super) fn names_of_api_server(path: &Path, ca: &Cert) -> ApiServerNames {
     let path = path.with_file_name("apiserver.crt");
-    // Any other certificate of this CA, or an earlier one, would hide a name.
-    if !matches!(config::foreign(&path), Ok(None)) {
-        return Vec::new();
-    }
     let text = config::bounded(&path, 1 << 20).ok();
     let certs = text
         .and_then(|text| Cert::all_from_pem(&text).ok())
         .unwrap_or_default();
     let own = certs
         .first()
-        .filter(|cert| crypto::verify(cert, ca).is_ok())
-        .filter(|cert| {
-            cert.sans
-                .contains(&San::Dns("kubernetes.default.svc".to_owned()))
-        });
-    own.map(|cert| cert.sans.clone()).unwrap_or_default()
+        .filter(|cert| crypto::verify(cert, ca).is_ok());
+    let known = own.map(|cert| cert.sans.clone()).unwrap_or_default();
+    // A worker can bring any other certificate of this CA, and on a stick also an earlier one with fewer names.
+    let is_complete = known.contains(&San::Dns("kubernetes.default.svc".to_owned()))
+        && matches!(config::foreign(&path), Ok(None));
+    ApiServerNames { known, is_complete }
 }
 
 /// In `/mnt/disk/etc/...`, a link of that node could lead to the CA of this machine.

@@ -40,7 +40,7 @@ use crate::pki::digest::Digest;
 use crate::pki::issue::Authority;
 use crate::pki::name::{printable, printable_path, quoted, quoted_path, visible, word};
 use crate::plan::Policy;
-use crate::plan::csr_folder::terms::{self, Terms};
+use crate::plan::csr_folder::terms::{self, ApiServerNames, Terms};
 use crate::report::text::{command, labelled};
 
 /// At most this many requests are listed; of more, only those that are signed.
@@ -285,7 +285,7 @@ fn warn(answers: &install::Answers) {
 fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
     let now = config::stated(context.global)?.unwrap_or_else(clock::system_now);
     let mut terms = Terms {
-        of_api_server: Vec::new(),
+        of_api_server: ApiServerNames::default(),
         names: args.allow_name.clone(),
         subjects: args.allow_subject.clone(),
         usages: args

@@ -40,8 +40,14 @@ pub struct Terms {
     pub usages: Vec<Usage>,
     /// User names and groups to allow besides those in the profile.
     pub subjects: Vec<String>,
-    /// The names in the API server's certificate, if the signer has it.
-    pub of_api_server: Vec<San>,
+    pub of_api_server: ApiServerNames,
+}
+
+/// The names in the API server's certificate, as far as the signer knows them.
+#[derive(Clone, Debug, Default)]
+pub struct ApiServerNames {
+    pub known: Vec<San>,
+    pub is_complete: bool,
 }
 
 /// The node that a request is from.
@@ -199,16 +205,17 @@ impl Terms {
         if !profile.admin.is_empty() || !usages.is_empty() && usages.iter().all(is_client) {
             return Vec::new();
         }
-        let is_taken = |name: &San| match self.of_api_server.as_slice() {
-            // Only the operator can tell then.
-            [] => {
-                entry.id.starts_with("kubelet")
-                    && !self
-                        .names
-                        .iter()
-                        .any(|pattern| matches(pattern, &name.to_string()))
-            },
-            known => known.iter().any(|own| own.covers(name) || name.covers(own)),
+        let ApiServerNames { known, is_complete } = &self.of_api_server;
+        // Only the operator can tell about the others.
+        let may_be_unknown = !is_complete && entry.id.starts_with("kubelet");
+        let is_allowed = |name: &San| {
+            self.names
+                .iter()
+                .any(|pattern| matches(pattern, &name.to_string()))
+        };
+        let is_taken = |name: &San| {
+            known.iter().any(|own| own.covers(name) || name.covers(own))
+                || may_be_unknown && !is_allowed(name)
         };
         let common = asks.common_name.iter().filter(|name| !name.contains(':'));
         let names = common
