@@ -317,6 +317,26 @@ fn one_command_signs_several_folders() {
 }
 
 #[test]
+fn a_manifest_beside_the_folders_of_the_named_nodes_is_reported() {
+    let trip = Trip::generated("p256");
+    crate::harness::other("cp", &["-r", "stick", "cp1"], trip.desk.path()).exits(0);
+    fs::rename(trip.desk("cp1"), trip.on_stick("cp1")).unwrap();
+    trip.sign("ca", &["--node", "cp1,cp2"])
+        .exits(5)
+        .says("manifest.json lies beside the folders of the nodes")
+        .says("delete the certificates beside it");
+    assert!(trip.on_stick("cp1/apiserver.crt").exists());
+}
+
+#[test]
+fn a_mistyped_id_is_a_usage_error() {
+    let trip = Trip::generated("p256");
+    trip.sign("ca", &["--only", "apiservr"])
+        .exits(2)
+        .says("there is no certificate `apiservr`");
+}
+
+#[test]
 fn a_refused_request_blocks_only_its_own_folder() {
     let trip = Trip::generated("p256");
     let many = trip.desk.path().join("many");
@@ -971,28 +991,13 @@ fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
     let of_server = trip.node.read("/etc/kubernetes/pki/apiserver.crt");
     fs::write(trip.desk("apiserver.crt"), of_server).unwrap();
     stands_in("10.96.0.1, cp1");
-    // On a stick, it may be an earlier one with fewer names.
+    // Without its key, it may be an earlier one with fewer names.
     asks_for("serverAuth", "later");
-    let script = r#"mkdir held; truncate --size 8M image; mkfs.ext4 -q image; mount -o loop,nosymfollow image held
-        cp ca.crt apiserver.crt held; exec "$@" --ca-cert held/ca.crt"#;
-    let (folder, key) = (trip.stick(), trip.desk("ca.key"));
-    let sign = [
-        "--mount",
-        "sh",
-        "-euc",
-        script,
-        "sh",
-        BINARY,
-        "csr",
-        "sign",
-        folder.to_str().unwrap(),
-        "--ca-key",
-        &key,
-    ];
-    let desk = std::path::Path::new(&key).parent().unwrap();
-    crate::harness::other("unshare", &[&sign[..], &allowing("10.*")].concat(), desk)
-        .exits(5)
-        .says("stand in for the API server: 10.96.0.1, later");
+    fs::copy(trip.desk("ca.key"), trip.desk("apiserver.key")).unwrap();
+    stands_in("10.96.0.1, later");
+    let key = trip.node.read("/etc/kubernetes/pki/apiserver.key");
+    fs::write(trip.desk("apiserver.key"), key).unwrap();
+    stands_in("10.96.0.1 hint");
     asks_for("serverAuth", "cp1");
     let both = [
         &allowing("cp1")[..],

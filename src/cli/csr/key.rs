@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use zeroize::Zeroizing;
+
 use crate::cli::args::Sign;
 use crate::cli::config;
 use crate::cli::context::Context;
@@ -74,10 +76,17 @@ pub(super) fn names_of_api_server(path: &Path, ca: &Cert) -> ApiServerNames {
         .first()
         .filter(|cert| crypto::verify(cert, ca).is_ok());
     let known = own.map(|cert| cert.sans.clone()).unwrap_or_default();
-    // A worker can bring any other certificate of this CA, and on a stick also an earlier one with fewer names.
+    // A worker can bring its own certificate with its key, or an earlier one of the API server, with fewer names, without.
     let is_complete = known.contains(&San::Dns("kubernetes.default.svc".to_owned()))
-        && matches!(config::foreign(&path), Ok(None));
+        && own.is_some_and(|cert| is_key_of(&path.with_extension("key"), cert));
     ApiServerNames { known, is_complete }
+}
+
+fn is_key_of(path: &Path, cert: &Cert) -> bool {
+    let text = config::bounded(path, 1 << 20).ok().map(Zeroizing::new);
+    let key = text.and_then(|text| PrivateKey::from_pem(&text).ok());
+    let pair = key.and_then(|key| crypto::Signer::load(&key).ok());
+    pair.is_some_and(|pair| pair.public_bits() == cert.public_bits())
 }
 
 /// In `/mnt/disk/etc/...`, a link of that node could lead to the CA of this machine.

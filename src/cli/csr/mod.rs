@@ -296,6 +296,9 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
     };
     let profile = profile(context, args)?;
     config::check_authority_ids(&args.ca_id, &profile)?;
+    let mut unknown = args.only.clone();
+    unknown.retain(|id| terms::credential(id, &profile).is_err());
+    config::check_ids(&unknown, &profile)?;
     let max_validity = config::validity(&args.max_validity)?;
     let is_text = pipe::is_stdio(&args.folder);
     if !context.global.check {

@@ -40,6 +40,7 @@ const MOST_REQUESTS: usize = 64;
 const ASK_AGAIN: &str = "ask for the folder again";
 const ASK_NODE_AGAIN: &str = "run this on the node again: rescue-kit csr generate --out -";
 const COPY_AGAIN: &str = "copy the folder again from where it was made";
+const NOT_THAT: &str = "do not sign it, and delete the certificates beside it, which a forger may have got; ask for the folder again";
 const DO_NOT: &str = "do not sign it; ask for the folder again";
 
 /// The CA and the rules by which it signs.
@@ -130,6 +131,11 @@ impl Signing<'_> {
             .iter()
             .filter(|node| !found.contains("") && !found.contains(node.as_str()));
         requests.extend(missing.map(|node| Row::refused(node, MANIFEST, "is missing", ASK_AGAIN)));
+        // An earlier command, without the names of the nodes, may have signed its requests.
+        if !found.contains("") && has_manifest(&root)? {
+            let why = "lies beside the folders of the nodes, and none of them made it";
+            requests.push(Row::refused("", MANIFEST, why, NOT_THAT));
+        }
         if let Some(source) = error {
             return Err(CsrError::Half {
                 folder: folder.to_path_buf(),
@@ -232,7 +238,7 @@ impl Signing<'_> {
         // First, because a forged manifest could choose the words of the other refusals.
         let digest = self.manifests.get(node.unwrap_or_default());
         if !self.manifests.is_empty() && digest != Some(&Digest::of(&json)) {
-            return refuse("does not have the given digest", DO_NOT);
+            return refuse("does not have the given digest", NOT_THAT);
         }
         let manifest = match Manifest::parse(&json) {
             Ok(manifest) => manifest,
@@ -544,6 +550,10 @@ fn inside(root: &RunDir, name: &str, is_shared: bool) -> Result<Option<RunDir>, 
     Ok(directory)
 }
 
+fn has_manifest(folder: &RunDir) -> Result<bool, StoreError> {
+    Ok(folder.exists(MANIFEST)? && matches!(folder.inside(MANIFEST), Ok(None)))
+}
+
 /// Returns the empty name for the folder itself if it has a manifest, else the names of everything in it.
 fn folders(
     root: &RunDir,
@@ -553,8 +563,7 @@ fn folders(
     // A node can be named like the manifest, and so add a folder or a file with that name beside the folders of the others.
     let has_folder = |node: &String| matches!(root.inside(node), Ok(Some(_)));
     let is_of_several = nodes.len() > 1 && nodes.iter().any(has_folder);
-    let is_one =
-        !is_of_several && root.exists(MANIFEST)? && matches!(root.inside(MANIFEST), Ok(None));
+    let is_one = !is_of_several && has_manifest(root)?;
     let names = if is_one {
         vec![MANIFEST.to_owned()]
     } else {

@@ -214,8 +214,7 @@ impl Terms {
                 .any(|pattern| matches(pattern, &name.to_string()))
         };
         let is_taken = |name: &San| {
-            known.iter().any(|own| own.covers(name) || name.covers(own))
-                || may_be_unknown && !is_allowed(name)
+            known.iter().any(|own| may_stand_for(name, own)) || may_be_unknown && !is_allowed(name)
         };
         let common = asks.common_name.iter().filter(|name| !name.contains(':'));
         let names = common
@@ -288,6 +287,18 @@ pub fn credential<'a>(id: &str, profile: &'a Profile) -> Result<&'a Credential, 
             id: word(id),
             profile: profile.name.clone(),
         })
+}
+
+/// Whether some client would take one name for the other. curl ignores a dot at the end, and OpenSSL knows wildcards such as `a*.x`.
+fn may_stand_for(name: &San, other: &San) -> bool {
+    let name = match name {
+        San::Dns(text) => San::Dns(match text.trim_end_matches('.').split_once('.') {
+            Some((first, rest)) if first.contains('*') => format!("*.{rest}"),
+            _ => text.trim_end_matches('.').to_owned(),
+        }),
+        name => name.clone(),
+    };
+    other.covers(&name) || name.covers(other)
 }
 
 /// Whether clients may know an API server by this name. A node chooses its own when it joins.
@@ -467,6 +478,16 @@ impl Refusal {
 mod tests {
     use super::*;
     use crate::node::profile::builtin;
+
+    #[test]
+    fn other_spellings_stand_for_a_name() {
+        let stands =
+            |name: &str| may_stand_for(&San::Dns(name.into()), &San::Dns("api.x.org".into()));
+        for name in ["API.x.org", "api.x.org.", "*.x.org", "*.x.org.", "a*.x.org"] {
+            assert!(stands(name), "{name}");
+        }
+        assert!(!stands("w1.x.org.") && !stands("*.apps.x.org"));
+    }
 
     /// The store of a management cluster takes the common name for the user.
     #[test]
