@@ -229,15 +229,15 @@ fn report_keys(context: &Context, made: &[Made]) -> Exit {
 fn report_new(context: &Context, made: &[Made]) -> Exit {
     let exit = report(context, made);
     // The names count, too, and so do added files: a node trusts whatever `ca.crt` or `etcd-ca.crt` has.
-    // The message about a file that cannot be read must change the digest, too. The operator's prompt stays out of DIR: it may run git there.
-    // An empty element of `LD_LIBRARY_PATH` would have programs load their libraries from DIR.
+    // The message about a file that cannot be read must change the digest, too. Nothing enters DIR: a prompt that runs git, or an empty
+    // element of `PATH` or `LD_LIBRARY_PATH`, would start a program there.
     let (mut patterns, mut sums) = (BTreeSet::new(), BTreeMap::new());
     for Made { path, sha256, .. } in made {
         let ending = path.extension().unwrap_or_default().display().to_string();
         if let Some(digest) = sha256.filter(|_| ending != "key") {
             let name = path.file_name().unwrap_or_default().display().to_string();
             sums.insert(name, digest);
-            patterns.insert(format!("*.{ending}"));
+            patterns.insert(format!("DIR/*.{ending}"));
         }
     }
     if !context.json() {
@@ -245,7 +245,7 @@ fn report_new(context: &Context, made: &[Made]) -> Exit {
         let digest = Digest::of(lines.collect::<String>().as_bytes());
         let patterns: Vec<String> = patterns.into_iter().collect();
         stdout(&format!(
-            "\nTo compare a copy in DIR:\n(unset LD_LIBRARY_PATH; cd DIR && sha256sum -- {}) 2>&1 | sha256sum\n{digest}\n",
+            "\nTo compare a copy in DIR:\nsha256sum -- {} 2>&1 | sed 's,  .*/,  ,' | sha256sum\n{digest}\n",
             patterns.join(" ")
         ));
     }

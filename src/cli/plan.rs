@@ -81,8 +81,11 @@ pub(super) fn saved(context: &Context, file: &Path) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
+/// The largest plan that is saved or read.
+const MOST_BYTES: u64 = 2 << 20;
+
 pub(super) fn read(file: &Path) -> Result<Vec<u8>, Failure> {
-    config::bounded(file, 2 << 20)
+    config::bounded(file, MOST_BYTES)
 }
 
 pub(super) fn parse(file: &Path, bytes: &[u8]) -> Result<Plan, Failure> {
@@ -123,6 +126,18 @@ fn save(target: &Target, out: &Path, plan: &Plan) -> Result<(), Failure> {
     let name = out.file_name().and_then(|name| name.to_str());
     let name = name.ok_or_else(|| Failure::usage("--out names no file", "--out plan.json"))?;
     let bytes = plan.to_json();
+    if bytes.len() as u64 > MOST_BYTES {
+        let text = format!(
+            "{} would have more than {} MiB, which `apply` does not read",
+            out.display(),
+            MOST_BYTES >> 20
+        );
+        return Err(Failure::new(
+            Exit::Refused,
+            text,
+            "repeat the command with `run` instead of `plan`, and without --out",
+        ));
+    }
     RunDir::on_host(parent)?.write(name, &bytes)?;
     let digest = Digest::of(&bytes);
     origin::record_newest(target, origin::Kind::Plan, digest, None);

@@ -2242,11 +2242,11 @@ fn the_holder_of_a_leaf_cannot_put_his_ca_before_the_companys() {
     with_stick("ext4", script);
 }
 
-/// The loader takes an empty element of the variable for the working directory.
+/// An empty element of these variables stands for the working directory.
 #[test]
-fn the_command_that_compares_copies_loads_no_library_from_them() {
+fn the_command_that_compares_copies_runs_no_code_from_them() {
     let script = r#"rk ca export --out stick/cas >said; command=$(grep sha256sum said | sed s,DIR,stick/cas,)
-        echo 'no library' >stick/cas/libc.so.6; export LD_LIBRARY_PATH=:/usr/local/lib
+        echo 'no library' >stick/cas/libc.so.6; cp /bin/false stick/cas/sha256sum; export LD_LIBRARY_PATH=:/usr/local/lib PATH=:$PATH
         [ "$(eval "$command")" = "$(tail -n 1 said)  -" ]"#;
     with_stick("ext4", script);
 }
@@ -2262,5 +2262,22 @@ fn a_manifest_that_is_carried_to_kubectl_has_a_digest() {
 fn a_renewal_does_not_shorten_the_life_of_a_ca() {
     let script = r"refused 'would end earlier.*longer --ca-validity' ca renew ca --ca-validity 11m --yes
         rk ca renew ca --ca-validity 3700d --yes";
+    with_stick("ext4", script);
+}
+
+#[test]
+fn no_plan_is_saved_that_apply_would_not_read() {
+    let script = r#"rk ca renew ca etcd-ca front-proxy-ca --ca-validity 3700d --yes; rk ca export --out new; rk rollback --yes
+        openssl req -x509 -newkey ed25519 -nodes -keyout key -subj /CN=large -addext "nsComment=$(printf %0100000d 0)" -out large
+        for file in new/*.crt; do for copy in $(seq 7); do cat large; done >>$file; done
+        refused 'which .apply. does not read' plan --ca-from new --out plan.json; [ ! -e plan.json ]
+        rk run --ca-from new --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_digest_of_each_request_is_in_the_json_too() {
+    let script = r#"rk csr generate --all --only admin.conf --out new --output json >said
+        grep "admin.conf.csr.: *.$(sha256sum <new/admin.conf.csr | cut -c-64)" said"#;
     with_stick("ext4", script);
 }

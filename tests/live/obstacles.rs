@@ -205,7 +205,7 @@ fn q_a_rollback_stops_nothing_that_would_not_start_again() {
         refused
             .exits(5)
             .says("RK0025")
-            .says("as its user, not as root");
+            .says("as that user, not as root");
     }
     lab.shell("cp1", "umount /mnt/my*files");
     lab.kit("cp1", &["rollback", "--yes"]).exits(0);

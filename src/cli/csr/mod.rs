@@ -138,6 +138,7 @@ fn show_made(
             "sha256": made.sha256,
             "keys": made.keys,
             "requests": manifest.requests,
+            "file_sha256": made.files,
         });
         context.answer("csr", Some(inventory), true, payload);
         return;

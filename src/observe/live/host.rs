@@ -50,7 +50,11 @@ pub(crate) fn obstacles(disk: &Disk, profile: &Profile) -> Vec<Obstacle> {
         let text = format!(
             "the kubelet cannot read the table of mounts, and would exit at its start: {what}"
         );
-        obstacle("mounts", text, "unmount it as its user, not as root")
+        obstacle(
+            "mounts",
+            text,
+            "unmount it (that of a user as that user, not as root)",
+        )
     });
     let groups = USER_SLICES
         .iter()
@@ -115,7 +119,7 @@ fn fault_of_mount(line: &str) -> Option<String> {
     } else if source.trim().is_empty() {
         "no source"
     } else if line.split_whitespace().count() != 6 {
-        "an unusual blank in its name"
+        "an unusual blank in its name or options"
     } else {
         return None;
     };
@@ -140,7 +144,8 @@ mod tests {
             ))
         };
         assert_eq!(fault("sshfs", r"/home/a/my\040files"), None);
-        let blank = "the mount of user 1500 at /a\u{fffd}b has an unusual blank in its name";
+        let blank =
+            "the mount of user 1500 at /a\u{fffd}b has an unusual blank in its name or options";
         assert_eq!(fault("sshfs", "/a\u{a0}b").unwrap(), blank);
         assert!(fault("a\u{b}b", "/a").is_some());
         assert!(fault("", "/a\u{a0}b").unwrap().ends_with("no source"));
