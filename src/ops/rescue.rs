@@ -13,7 +13,7 @@ use crate::diagnose::finding::{self, Finding};
 use crate::diagnose::remedy::Remedy;
 use crate::host::clock::{self};
 use crate::host::fs::StoreError;
-use crate::node::inventory::{ClockFacts, CredentialState, Inventory};
+use crate::node::inventory::{ClockFacts, CredentialState, Inventory, Scope};
 use crate::node::live_state::{Check, CheckKind, Outcome};
 use crate::node::location::Place;
 use crate::node::profile::{Profile, Role};
@@ -642,8 +642,13 @@ fn drive(
         // The run has ended. A disk that is full now is reported when the audit report cannot be written.
         run.append(Body::Meter(meter)).unwrap_or_default();
     }
-    let is_recovered = goal != Goal::Recovered || driven.is_err() || recover(target, &run, options);
+    let must_recover = goal == Goal::Recovered && driven.is_ok();
+    let has_recovered = must_recover && recover(target, &run, options);
+    let baseline = baseline(&run);
     let done = conclude(target, run, name, driven, options, context)?;
+    // A component can exit just after it has passed its checks. Without a quorum, most are not repeated.
+    let still_works = done.verification.scope == Scope::Local || passes_all(&baseline, &done.after);
+    let is_recovered = !must_recover || has_recovered && still_works;
     Ok(Done {
         is_recovered,
         ..done
@@ -834,7 +839,7 @@ fn undo(
     // While the kubelet is stopped, no component can recover, so this does not wait.
     let is_held = apply::is_holding(&run);
     let patience = match &source {
-        ApplyError::Converge(error) if error.is_of_exiting_kubelet() => Duration::ZERO,
+        ApplyError::Converge(error) if error.is_of_kubelet() => Duration::ZERO,
         _ => RECOVERY,
     };
     let is_well = || {
@@ -948,12 +953,22 @@ fn is_healthy_again(target: &Target, baseline: &[Check], timeout: Duration) -> b
     let healthy = clock::wait_for(deadline, Duration::from_millis(500), || {
         // Only the slower look sees whether a user answers in the place of a component.
         let passes = |depth| {
-            let live = target.observe(false, depth).ok().and_then(|now| now.live);
-            live.is_some_and(|live| baseline.iter().all(|check| live.health.contains(check)))
+            target
+                .observe(false, depth)
+                .is_ok_and(|now| passes_all(baseline, &now))
         };
         (passes(Depth::Running) && passes(Depth::Proof)).then_some(())
     });
     healthy.is_some()
+}
+
+fn passes_all(baseline: &[Check], node: &Inventory) -> bool {
+    let passes = |check| {
+        node.live
+            .as_ref()
+            .is_some_and(|live| live.health.contains(check))
+    };
+    baseline.iter().all(passes)
 }
 
 /// Observes and verifies the node and saves both results. Without an etcd quorum, only this node is judged.

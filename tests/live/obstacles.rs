@@ -246,6 +246,21 @@ fn rescue_while_the_kubelet_exits(lab: &ControlPlane, awaited: &str) {
     lab.assert_recovered("cp1");
 }
 
+/// A kubelet that is still starting serves its port and renews its lease, but has not replaced the socket of the one before.
+#[test]
+fn q_a_node_does_not_work_while_its_kubelet_has_not_finished_its_start() {
+    let lab = ControlPlane::one();
+    lab.kit("cp1", &["verify"]).ok();
+    let stale = "perl -MIO::Socket::UNIX -e 'IO::Socket::UNIX->new(Local => q(kubelet.sock), Listen => 1) or die'";
+    lab.shell(
+        "cp1",
+        &format!("cd /var/lib/kubelet/device-plugins; rm kubelet.sock; {stale}"),
+    );
+    lab.kit("cp1", &["verify"])
+        .exits(3)
+        .says("has not finished its start");
+}
+
 #[test]
 fn q_a_kubelet_does_not_pass_its_check_before_it_has_finished_its_start() {
     rescue_while_the_kubelet_exits(&ControlPlane::one(), "kubelet");

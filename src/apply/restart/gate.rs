@@ -81,6 +81,9 @@ pub enum GateError {
     OldCopy,
 }
 
+const REBOOT: &str =
+    "if a user's mounts or control groups may be the cause, lock him out and reboot the node";
+
 impl From<Obstacle> for GateError {
     fn from(Obstacle { text, hint, .. }: Obstacle) -> Self {
         Self::Refused { text, hint }
@@ -111,8 +114,9 @@ impl GateError {
             // A user can cause that in many ways, and can choose or hide the error.
             Self::KubeletExits(reason) => {
                 let known = runbook::explanation(reason).map_or_else(String::new, |how| format!("{how}; "));
-                format!("{known}if a user's mounts or control groups may be the cause, lock him out and reboot the node")
+                format!("{known}{REBOOT}")
             },
+            Self::Starting(_) => format!("see what it waits for: journalctl -u kubelet -n 20 | cat -v; {REBOOT}"),
             Self::Refused { hint, .. } => hint.clone(),
             Self::SilentNodes(_) => {
                 "to go on without a node, whose pods are then evicted: kubectl -n kube-node-lease delete lease NODE".to_owned()

@@ -14,6 +14,7 @@ use crate::node::live_state::{self, Outcome, voters};
 use crate::node::location::Observed;
 use crate::node::profile::{Consumer, Role};
 use crate::observe::clients::{Access, with_causes};
+use crate::observe::live::health::LAST_SOCKET;
 use crate::observe::live::{health, peers, ports, proof};
 use crate::pki::cert::Cert;
 use crate::plan::step::Proof;
@@ -22,10 +23,6 @@ use crate::plan::step::Proof;
 const PEERS: Duration = Duration::from_secs(3);
 /// How long etcd's client port may take to work after its peer port does, while the members elect a leader.
 const ELECTION: Duration = Duration::from_secs(20);
-
-/// The kubelet opens this socket after cAdvisor and the container manager have started, whose failures make it exit. It serves its port
-/// and renews its lease before that. `--root-dir` does not change the path (kubernetes/kubelet, `pkg/apis/deviceplugin/v1beta1/constants.go`).
-const LAST_SOCKET: &str = "/var/lib/kubelet/device-plugins/kubelet.sock";
 
 impl ProcessController<'_> {
     /// Waits until a component passes its checks. If it should reload its files by itself but does not, restarts it once.

@@ -7,6 +7,7 @@ pub(crate) mod serving;
 pub(crate) mod worker;
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::host::clock;
@@ -28,6 +29,13 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long an API server may say that it is not ready before a proof believes it.
 const PATIENCE: Duration = Duration::from_secs(3);
+
+/// How long a proof waits for a kubelet that is starting.
+const START: Duration = Duration::from_secs(10);
+
+/// The kubelet opens this socket after cAdvisor and the container manager have started, whose failures make it exit. It serves its port
+/// and renews its lease before that. `--root-dir` does not change the path (kubernetes/kubelet, `pkg/apis/deviceplugin/v1beta1/constants.go`).
+pub(crate) const LAST_SOCKET: &str = "/var/lib/kubelet/device-plugins/kubelet.sock";
 
 /// Asks etcd, the API server and the kubelet in parallel: each that does not answer takes the whole timeout.
 pub(super) fn look(access: &Access, depth: Depth, live: &mut Live) {
@@ -58,6 +66,8 @@ pub(super) fn look(access: &Access, depth: Depth, live: &mut Live) {
         |consumer: &Consumer, at| depth != Depth::Proof || ports::is_own(access, consumer, at);
     let silent = silent_ports(access.profile, live, is_own);
     live.health.extend(silent);
+    live.health
+        .extend(start_of_kubelet(access.profile, live, depth));
     add_last_errors(access, live);
 }
 
@@ -292,6 +302,29 @@ fn silent_ports(
         Check::new(CheckKind::Listens, &subject, failure)
     })
     .collect()
+}
+
+/// Checks that a running kubelet has finished its start, before which it starts no pod.
+fn start_of_kubelet(profile: &Profile, live: &Live, depth: Depth) -> Option<Check> {
+    let kubelet = profile.with_role(Role::Kubelet)?;
+    let socket = Path::new(LAST_SOCKET);
+    (is_running(&live.consumers, &kubelet.id) && socket.exists()).then(|| {
+        let patience = if depth == Depth::Proof {
+            START
+        } else {
+            Duration::ZERO
+        };
+        let has_started = || (!listener::is_stale(socket)).then_some(());
+        let started = clock::wait_for(
+            Instant::now() + patience,
+            Duration::from_millis(100),
+            has_started,
+        );
+        let failure = started
+            .is_none()
+            .then(|| "it has not finished its start".to_owned());
+        Check::new(CheckKind::Runs, &kubelet.id, failure)
+    })
 }
 
 /// Turns an answer into a check; an error becomes the reason of the failure. What this client may not ask cannot be checked.
