@@ -161,12 +161,13 @@ fn why_not(request: &Value, typed: &NamedRequest, of_control_planes: &[San]) -> 
     }
     let is_taken = |name: &&San| of_control_planes.iter().any(|own| own.covers(name));
     // Also those that were only typed: with the address of a control plane, the node is one, whose name it may ask for alone.
-    if let Some(taken) = names.iter().chain(&typed.names).find(is_taken) {
+    let mut all = names.iter().chain(&typed.names);
+    if let Some(taken) = all.clone().find(is_taken) {
         return Some(format!(
             "{taken} is a name of a control plane, where --approve-serving approves it, or a wildcard of the API server covers it"
         ));
     }
-    let usual = names.iter().find(|name| name.is_of_any_api_server())?;
+    let usual = all.find(|name| name.is_of_any_api_server())?;
     Some(format!("clients may know the API server as {usual}"))
 }
 
@@ -244,6 +245,14 @@ mod tests {
         assert_eq!(why("w1,10.0.0.2"), None);
         assert_eq!(why("w1,10.0.0.1").unwrap(), "it also asks for 10.0.0.2");
         assert_eq!(why("w2,w1,10.0.0.2").unwrap(), "w1 made it, not w2");
+    }
+
+    #[test]
+    fn no_name_is_approved_for_a_node_that_was_typed_with_a_local_address() {
+        let text = "00000000-0000-0000-0000-000000000000=w1,127.0.0.1";
+        let request = serving::tests::request("w1", None, "w1");
+        let why = why_not(&request, &NamedRequest::parse(text).unwrap(), &[]);
+        assert_eq!(why.unwrap(), "clients may know the API server as 127.0.0.1");
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::node::live_state::{self, Outcome, voters};
 use crate::node::location::Observed;
 use crate::node::profile::{Consumer, Role};
 use crate::observe::clients::{Access, with_causes};
-use crate::observe::live::health::LAST_SOCKET;
+use crate::observe::live::health::DEVICE_PLUGIN_SOCKET;
 use crate::observe::live::{health, peers, ports, proof};
 use crate::pki::cert::Cert;
 use crate::plan::step::Proof;
@@ -255,8 +255,8 @@ impl Gate {
             Self::Member(since) => actor.member(consumer, *since),
             Self::Ready => actor.ready(),
             Self::Serves => actor.serves_files(consumer),
-            Self::Started if listener::is_stale(Path::new(LAST_SOCKET)) => {
-                Err(GateError::Starting(LAST_SOCKET))
+            Self::Started if listener::is_stale(Path::new(DEVICE_PLUGIN_SOCKET)) => {
+                Err(GateError::Starting(DEVICE_PLUGIN_SOCKET))
             },
             Self::Started => Ok(String::new()),
             Self::Write => actor.write(),

@@ -76,7 +76,7 @@ pub(super) fn names_of_api_server(path: &Path, ca: &Cert) -> ApiServerNames {
         .first()
         .filter(|cert| crypto::verify(cert, ca).is_ok());
     let known = own.map(|cert| cert.sans.clone()).unwrap_or_default();
-    // A worker can bring its own certificate with its key, or an earlier one of the API server, with fewer names, without.
+    // A worker's own certificate lacks this name. An earlier certificate of the API server may lack other names, but no worker has its key.
     let is_complete = known.contains(&San::Dns("kubernetes.default.svc".to_owned()))
         && own.is_some_and(|cert| is_key_of(&path.with_extension("key"), cert));
     ApiServerNames { known, is_complete }

@@ -351,8 +351,8 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
         refuse_unproved(args)?;
     }
     let mut signed = sign_folder(&signing, args)?;
+    // Without a terminal, the command itself is the consent: the CA's owner signs many folders by script.
     if asks && signed.count(State::Acceptable) > 0 {
-        // Without a terminal, the command itself is the consent: the CA's owner signs many folders by script.
         ask_to_sign(context, args, &signed)?;
         signing.check = false;
         signing.agreed = Some(&signed);

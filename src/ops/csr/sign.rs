@@ -40,7 +40,7 @@ const MOST_REQUESTS: usize = 64;
 const ASK_AGAIN: &str = "ask for the folder again";
 const ASK_NODE_AGAIN: &str = "run this on the node again: rescue-kit csr generate --out -";
 const COPY_AGAIN: &str = "copy the folder again from where it was made";
-const NOT_THAT: &str = "do not sign it, and delete the certificates beside it, which a forger may have got; ask for the folder again";
+const DELETE_ANSWERS: &str = "do not sign it, and delete the certificates beside it, which a forger may have got; ask for the folder again";
 const DO_NOT: &str = "do not sign it; ask for the folder again";
 
 /// The CA and the rules by which it signs.
@@ -110,6 +110,7 @@ impl Signing<'_> {
         let root = RunDir::on_host(folder)?;
         let rights = Disk::open(Path::new("/"))?.rights_in(&root.path())?;
         let (names, is_shared) = (folders(&root, rights, self.nodes)?, rights != Rights::Own);
+        let has_stray_manifest = names != [""] && has_manifest(&root)?;
         // Two workers a core: one signs while the other waits for the file system. The error of one folder stops no other.
         let Ok(outcomes) = parallel::each(&names, 2, |name| {
             Ok::<_, Infallible>(self.sign_inside(&root, name, is_shared))
@@ -132,9 +133,9 @@ impl Signing<'_> {
             .filter(|node| !found.contains("") && !found.contains(node.as_str()));
         requests.extend(missing.map(|node| Row::refused(node, MANIFEST, "is missing", ASK_AGAIN)));
         // An earlier command, without the names of the nodes, may have signed its requests.
-        if !found.contains("") && has_manifest(&root)? {
+        if has_stray_manifest {
             let why = "lies beside the folders of the nodes, and none of them made it";
-            requests.push(Row::refused("", MANIFEST, why, NOT_THAT));
+            requests.push(Row::refused("", MANIFEST, why, DELETE_ANSWERS));
         }
         if let Some(source) = error {
             return Err(CsrError::Half {
@@ -238,7 +239,7 @@ impl Signing<'_> {
         // First, because a forged manifest could choose the words of the other refusals.
         let digest = self.manifests.get(node.unwrap_or_default());
         if !self.manifests.is_empty() && digest != Some(&Digest::of(&json)) {
-            return refuse("does not have the given digest", NOT_THAT);
+            return refuse("does not have the given digest", DELETE_ANSWERS);
         }
         let manifest = match Manifest::parse(&json) {
             Ok(manifest) => manifest,

@@ -35,7 +35,7 @@ const START: Duration = Duration::from_secs(10);
 
 /// The kubelet opens this socket after cAdvisor and the container manager have started, whose failures make it exit. It serves its port
 /// and renews its lease before that. `--root-dir` does not change the path (kubernetes/kubelet, `pkg/apis/deviceplugin/v1beta1/constants.go`).
-pub(crate) const LAST_SOCKET: &str = "/var/lib/kubelet/device-plugins/kubelet.sock";
+pub(crate) const DEVICE_PLUGIN_SOCKET: &str = "/var/lib/kubelet/device-plugins/kubelet.sock";
 
 /// Asks etcd, the API server and the kubelet in parallel: each that does not answer takes the whole timeout.
 pub(super) fn look(access: &Access, depth: Depth, live: &mut Live) {
@@ -307,7 +307,7 @@ fn silent_ports(
 /// Checks that a running kubelet has finished its start, before which it starts no pod.
 fn start_of_kubelet(profile: &Profile, live: &Live, depth: Depth) -> Option<Check> {
     let kubelet = profile.with_role(Role::Kubelet)?;
-    let socket = Path::new(LAST_SOCKET);
+    let socket = Path::new(DEVICE_PLUGIN_SOCKET);
     (is_running(&live.consumers, &kubelet.id) && socket.exists()).then(|| {
         let patience = if depth == Depth::Proof {
             START
