@@ -266,7 +266,7 @@ fn take_supplied(
     key: Option<&PrivateKey>,
 ) -> Result<Fresh, ApplyError> {
     if let Some(key) = key
-        && Signer::load(key)?.public_bits() != cert.public_bits()
+        && !Signer::load(key)?.fits(cert)
     {
         return Err(ApplyError::Missing(format!(
             "the key that matches the supplied certificate of {}",

@@ -755,7 +755,7 @@ pub struct Sign {
         env = "RESCUE_KIT_MAX_VALIDITY"
     )]
     pub max_validity: String,
-    /// Common names, groups and alternative names that may be signed; `*` matches any text [default: all]
+    /// Common names, groups and alternative names that may be signed; `*` matches any text, but not for the kubelet of a worker [default: all]
     #[arg(
         long,
         value_name = "PATTERN",

@@ -10,6 +10,7 @@ pub mod fs;
 pub mod https;
 pub mod journal_file;
 pub mod kube;
+pub mod kubelet;
 pub mod listener;
 pub mod parallel;
 pub mod process_log;

@@ -21,7 +21,7 @@ use crate::node::temporary_access::Kind;
 use crate::observe::Depth;
 use crate::observe::clients::Access;
 use crate::observe::live::copies;
-use crate::observe::live::host;
+use crate::observe::live::obstacles;
 use crate::ops::failure::RescueError;
 use crate::ops::origin;
 use crate::ops::outage;
@@ -561,7 +561,7 @@ fn refuse_impossible(target: &Target, run: &Run, name: &str) -> Result<(), Rescu
     {
         return Ok(());
     }
-    let obstacles = host::obstacles(&target.disk, &target.profile);
+    let obstacles = obstacles::of_kubelet(&target.disk, &target.profile);
     match obstacles.as_slice() {
         [] => Ok(()),
         all => Err(RescueError::Refused(

@@ -116,9 +116,7 @@ fn is_renewal(ca: &AuthorityState, stage: &RunDir, name: &str) -> bool {
         return false;
     };
     if is_key {
-        let key = PrivateKey::from_pem(&text).ok();
-        let signer = key.and_then(|key| Signer::load(&key).ok());
-        return signer.is_some_and(|signer| signer.public_bits() == first.public_bits());
+        return crypto::is_key_of(&text, first);
     }
     let certs = Cert::all_from_plain_pem(&text).unwrap_or_default();
     certs.split_first().is_some_and(|(new, rest)| {
@@ -241,7 +239,7 @@ fn check(
         return Err(unfit(&defect.text(at)));
     }
     let private = private_key(key, &read(&host, key)?)?;
-    if Signer::load(&private)?.public_bits() != new.public_bits() {
+    if !Signer::load(&private)?.fits(new) {
         return Err(unfit("does not match the key beside it"));
     }
     let is_valid = |cert: &Cert| defect::validity(cert, at, RenewBefore::Expired).is_none();

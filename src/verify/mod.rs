@@ -145,7 +145,12 @@ fn of_processes(inventory: &Inventory) -> Vec<Check> {
             ),
         ];
     };
-    let run = live.consumers.iter().filter_map(runs);
+    // The health of a running kubelet has this check, too, and fails it until the kubelet has finished its start.
+    let is_new = |check: &Check| {
+        let mut health = live.health.iter();
+        !health.any(|other| other.kind == check.kind && other.subject == check.subject)
+    };
+    let run = live.consumers.iter().filter_map(runs).filter(is_new);
     let served = live.ports.iter().filter_map(|port| served(port, inventory));
     run.chain(served)
         .chain(live.health.iter().cloned())

@@ -244,7 +244,7 @@ fn names_that_allow_name_does_not_match_are_refused() {
         &trip,
         &some,
         "apiserver.csr requests names that are not allowed: 192.168.61.11",
-        "allow them if they are right: --allow-name PATTERN",
+        "allow each that is right, in full: --allow-name NAME",
     );
     trip.sign(
         "ca",
@@ -691,7 +691,7 @@ fn a_kubelet_gets_a_certificate_for_its_own_names_only() {
         &trip,
         &only,
         "kubelet-client.csr requests names that are not allowed: kubernetes.default.svc, 10.96.0.1",
-        "allow them if they are right: --allow-name PATTERN",
+        "allow each that is right, in full: --allow-name NAME",
     );
     let allowed = ["--allow-name", "kubernetes.*,10.96.*"];
     trip.sign("ca", &[&only[..], &allowed].concat()).exits(0);
@@ -709,7 +709,7 @@ fn a_kubelet_gets_a_certificate_for_its_own_names_only() {
                 "cp1",
             ],
             "kubelet-client.csr requests names that are not allowed: kubernetes.default.svc, 10.96.0.1",
-            "allow them if they are right: --allow-name PATTERN",
+            "allow each that is right, in full: --allow-name NAME",
         );
     }
 }
@@ -861,7 +861,7 @@ fn a_kubelet_gets_no_server_certificate_for_another_host() {
         &trip,
         &["--only", id, "--node", "cp1"],
         &format!("{id}.csr requests names that are not allowed: {host}"),
-        "allow them if they are right: --allow-name PATTERN",
+        "allow each that is right, in full: --allow-name NAME",
     );
 }
 
@@ -916,7 +916,7 @@ fn the_group_of_a_kubelet_is_no_name_of_its_host() {
         &trip,
         &["--only", id, "--node", "cp1"],
         &format!("{id}.csr requests names that are not allowed: system:nodes"),
-        "allow them if they are right: --allow-name PATTERN",
+        "allow each that is right, in full: --allow-name NAME",
     );
 }
 
@@ -998,6 +998,15 @@ fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
     let key = trip.node.read("/etc/kubernetes/pki/apiserver.key");
     fs::write(trip.desk("apiserver.key"), key).unwrap();
     stands_in("10.96.0.1 hint");
+    // That certificate does not have the names of the other control planes.
+    asks_for("serverAuth", "cp2.example.org");
+    let why = "kubelet-client.csr requests names that are not allowed: cp2.example.org";
+    refused(
+        &trip,
+        &allowing("10.96.0.1,*.example.org"),
+        why,
+        "allow each that is right, in full",
+    );
     asks_for("serverAuth", "cp1");
     let both = [
         &allowing("cp1")[..],
@@ -1006,7 +1015,7 @@ fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
     .concat();
     trip.sign("ca", &both).exits(0);
     asks_for("clientAuth", "cp1");
-    trip.sign("ca", &allowing("10.*")).exits(0);
+    trip.sign("ca", &allowing("10.96.0.1")).exits(0);
 }
 
 #[test]
@@ -1127,7 +1136,7 @@ fn what_the_operator_says_about_one_node_does_not_count_for_another() {
     sign("--yes").exits(5).says("is in a subfolder");
     sign(&format!("--node cp1,cp2 --sha256 {other},{own}"))
         .exits(5)
-        .says("does not have the given digest");
+        .says("has the digest of another node");
     sign(&format!("--node cp1,cp2 --sha256 {own}")).exits(2);
     sign("--node w1,w2 --profile kubeadm-worker --allow-name x")
         .exits(2)

@@ -4,6 +4,7 @@ use crate::diagnose::runbook;
 use crate::host::etcd::EtcdError;
 use crate::host::https::HttpsError;
 use crate::host::kube::KubeError;
+use crate::host::kubelet::DEVICE_PLUGIN_SOCKET;
 use crate::host::tls::TlsError;
 use crate::node::live_state::Obstacle;
 use crate::observe::clients::{ClientError, with_causes};
@@ -58,8 +59,8 @@ pub enum GateError {
     },
     #[error("{} do not report: {}", .0.len(), .0.join(", "))]
     SilentNodes(Vec<String>),
-    #[error("has not finished its start: nothing listens on {0}")]
-    Starting(&'static str),
+    #[error("has not finished its start: nothing listens on {DEVICE_PLUGIN_SOCKET}")]
+    Starting,
     #[error("does not run")]
     Stopped,
     #[error("not every lease was renewed {0} times by one holder yet")]
@@ -116,7 +117,7 @@ impl GateError {
                 let known = runbook::explanation(reason).map_or_else(String::new, |how| format!("{how}; "));
                 format!("{known}{REBOOT}")
             },
-            Self::Starting(_) => format!("see what it waits for: journalctl -u kubelet -n 20 | cat -v; {REBOOT}"),
+            Self::Starting => format!("see what it waits for: journalctl -u kubelet -n 20 | cat -v; {REBOOT}"),
             Self::Refused { hint, .. } => hint.clone(),
             Self::SilentNodes(_) => {
                 "to go on without a node, whose pods are then evicted: kubectl -n kube-node-lease delete lease NODE".to_owned()

@@ -297,7 +297,7 @@ impl ConvergeError {
 
     /// Whether the kubelet keeps exiting or does not finish its start, so that no stopped pod returns.
     pub fn is_of_kubelet(&self) -> bool {
-        matches!(self, Self::Unproved { why, .. } if matches!(**why, GateError::KubeletExits(_) | GateError::Starting(_)))
+        matches!(self, Self::Unproved { why, .. } if matches!(**why, GateError::KubeletExits(_) | GateError::Starting))
     }
 
     /// Whether the component cannot work whatever its files are.

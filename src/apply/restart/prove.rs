@@ -1,7 +1,6 @@
 //! Checks that a component has restarted, serves the certificates in its files and works.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::apply::journal::Converged;
@@ -9,12 +8,11 @@ use crate::apply::restart::control::millis;
 use crate::apply::restart::wait::{Stopped, Wait, Waited};
 use crate::apply::restart::{ANSWER, ConvergeError, GateError, ProcessController, TICK};
 use crate::diagnose::quorum;
-use crate::host::{clock, listener};
+use crate::host::{clock, kubelet};
 use crate::node::live_state::{self, Outcome, voters};
 use crate::node::location::Observed;
 use crate::node::profile::{Consumer, Role};
 use crate::observe::clients::{Access, with_causes};
-use crate::observe::live::health::DEVICE_PLUGIN_SOCKET;
 use crate::observe::live::{health, peers, ports, proof};
 use crate::pki::cert::Cert;
 use crate::plan::step::Proof;
@@ -54,7 +52,7 @@ impl ProcessController<'_> {
             let passed = self.wait(&wait, || gate.look(self, consumer));
             let passed = passed.map_err(|why| self.failure(consumer, why))?;
             let (Waited::Passed(seen) | Waited::Unseen(seen)) = passed;
-            done.seen.extend((!seen.is_empty()).then_some(seen));
+            done.seen.push(seen);
         }
         done.after = self.name_of(consumer);
         done.local = self.local.get();
@@ -99,7 +97,7 @@ impl ProcessController<'_> {
             Some(Role::ApiServer | Role::Controller) if only_local => {},
             Some(Role::ApiServer) => gates.extend([Gate::Serves, Gate::Ready, Gate::Write]),
             Some(Role::Controller) => gates.extend([Gate::Serves, Gate::Lease]),
-            Some(Role::Kubelet) => gates.extend([Gate::Serves, Gate::Started]),
+            Some(Role::Kubelet) => gates.push(Gate::Started),
             None => gates.push(Gate::Serves),
         }
         gates
@@ -237,7 +235,7 @@ enum Gate {
     Ready,
     /// It serves the certificates in its files.
     Serves,
-    /// It is a kubelet that has finished its start.
+    /// It is a kubelet that serves its certificate and has finished its start.
     Started,
     /// It accepts a write.
     Write,
@@ -255,10 +253,10 @@ impl Gate {
             Self::Member(since) => actor.member(consumer, *since),
             Self::Ready => actor.ready(),
             Self::Serves => actor.serves_files(consumer),
-            Self::Started if listener::is_stale(Path::new(DEVICE_PLUGIN_SOCKET)) => {
-                Err(GateError::Starting(DEVICE_PLUGIN_SOCKET))
+            Self::Started => match actor.serves_files(consumer) {
+                Ok(_) if kubelet::is_starting() => Err(GateError::Starting),
+                served => served,
             },
-            Self::Started => Ok(String::new()),
             Self::Write => actor.write(),
         }
     }

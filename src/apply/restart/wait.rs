@@ -9,7 +9,7 @@ use crate::host::clock;
 use crate::node::live_state::Obstacle;
 use crate::node::profile::Consumer;
 use crate::observe::clients::with_causes;
-use crate::observe::live::host;
+use crate::observe::live::obstacles;
 
 /// How often to tell what is awaited, so that a log has a line at least every ten seconds.
 const TELL: Duration = Duration::from_secs(9);
@@ -97,9 +97,9 @@ impl ProcessController<'_> {
         let is_down = wait.consumer.is_some()
             && matches!(
                 why,
-                GateError::KubeletExits(_) | GateError::Starting(_) | GateError::Stopped
+                GateError::KubeletExits(_) | GateError::Starting | GateError::Stopped
             );
-        let obstacles = is_down.then(|| host::obstacles(self.disk, self.profile));
+        let obstacles = is_down.then(|| obstacles::of_kubelet(self.disk, self.profile));
         match obstacles.into_iter().flatten().next() {
             Some(Obstacle { text, hint, .. }) => GateError::Refused {
                 text: format!("{why}; {text}"),

@@ -83,10 +83,8 @@ pub(super) fn names_of_api_server(path: &Path, ca: &Cert) -> ApiServerNames {
 }
 
 fn is_key_of(path: &Path, cert: &Cert) -> bool {
-    let text = config::bounded(path, 1 << 20).ok().map(Zeroizing::new);
-    let key = text.and_then(|text| PrivateKey::from_pem(&text).ok());
-    let pair = key.and_then(|key| crypto::Signer::load(&key).ok());
-    pair.is_some_and(|pair| pair.public_bits() == cert.public_bits())
+    let text = config::bounded(path, 1 << 20).map(Zeroizing::new);
+    text.is_ok_and(|text| crypto::is_key_of(&text, cert))
 }
 
 /// In `/mnt/disk/etc/...`, a link of that node could lead to the CA of this machine.

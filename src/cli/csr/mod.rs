@@ -17,7 +17,7 @@ use crate::cli::error::Failure;
 use crate::cli::execution::{ask, declined, nothing, target_flags};
 use crate::cli::exit::Exit;
 use crate::cli::run;
-use crate::cli::terminal::{stderr, stdout, warning};
+use crate::cli::terminal::{stderr, stdout, warning, warning_rows};
 use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::host::clock;
@@ -366,7 +366,11 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
 /// The warning follows the requests, which could scroll it away.
 fn ask_to_sign(context: &Context, args: &Sign, seen: &Signed) -> Result<(), Failure> {
     let text = lines(&seen.requests, State::Acceptable);
-    let below = 1 + if lacks_digest(args) { WARNING_ROWS } else { 0 };
+    let below = 1 + if lacks_digest(args) {
+        warning_rows(OF_COPY)
+    } else {
+        0
+    };
     context
         .interview()
         .show(&text, below)
@@ -437,15 +441,13 @@ fn lacks_digest(args: &Sign) -> bool {
     args.sha256.is_empty() && !args.without_digest
 }
 
-/// How many rows [`warn_of_copy`] prints.
-const WARNING_ROWS: usize = 3;
+const OF_COPY: &str = "whoever had this folder on its way may have added a request; before you hand out a certificate, repeat this with the digest that `csr generate` printed: --sha256 DIGEST";
 
 /// Nothing shows whether a folder on this machine's own disk was copied from a stick.
 fn warn_of_copy(args: &Sign, rows: &[Row]) {
     let is_taken = |row: &Row| matches!(row.state, State::Acceptable | State::Signed);
     if lacks_digest(args) && rows.iter().any(is_taken) {
-        let text = "whoever had this folder on its way may have added a request; before you hand out a certificate, repeat this with the digest that `csr generate` printed: --sha256 DIGEST";
-        warning(text);
+        warning(OF_COPY);
     }
 }
 

@@ -117,6 +117,11 @@ pub fn warning(text: &str) {
     stderr(&labelled("warning:", "warning:", text));
 }
 
+/// How many rows [`warning`] prints.
+pub fn warning_rows(text: &str) -> usize {
+    labelled("warning:", "warning:", text).lines().count()
+}
+
 /// Replaces the control characters in names from files, so that they cannot manipulate the terminal. Line ends and the colours
 /// of [`Painter`] stay.
 fn harmless(text: &str) -> String {

@@ -1,7 +1,6 @@
 //! Observes the running node: processes, ports, obstacles, health, etcd members.
 
 pub(crate) mod health;
-pub(crate) mod host;
 pub(crate) mod obstacles;
 pub(crate) mod peers;
 pub(crate) mod ports;

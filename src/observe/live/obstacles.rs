@@ -7,20 +7,23 @@ use std::path::{Path, PathBuf};
 use crate::host::cri::Cri;
 use crate::host::fs::rights::FIRST_USER;
 use crate::host::fs::{Disk, Rights};
+use crate::host::kubelet;
 use crate::host::listener::{self, Listener};
 use crate::host::systemd;
 use crate::node::inventory::Placement;
 use crate::node::live_state::{Live, Obstacle, ObstacleKind};
 use crate::node::location::{Blob, Kind, Observed, Place};
-use crate::node::profile::{Consumer, RestartKind};
+use crate::node::profile::{Consumer, Profile, RestartKind, Role};
 use crate::node::static_pod::{self, Needs};
 use crate::observe::clients::{Access, with_causes};
 use crate::observe::facts::PROGRAM;
-use crate::observe::live::{host, ports};
+use crate::observe::live::ports;
 use crate::pki::name::{quoted, quoted_path};
 
 /// The free bytes that etcd and the kubelet need to keep writing.
 const MIN_FREE: u64 = 32 << 20;
+/// The free bytes that the container runtime needs for its state. `/run` is small on small machines.
+const MIN_FREE_IN_RUN: u64 = 2 << 20;
 /// How many new files a run makes at least, with its backup and its undo data.
 const MIN_FILES: u64 = 500;
 /// Nothing says who holds a port without listening. By the real uid: a program that changes its user can inherit a socket.
@@ -37,7 +40,7 @@ const RENEWAL_TIMERS: [&str; 4] = [
 /// Finds all obstacles except those that [`super::processes`] finds.
 pub(super) fn look(access: &Access, cri: Option<&mut Cri>, obstacles: &mut Vec<Obstacle>) {
     disks(access, obstacles);
-    obstacles.extend(host::obstacles(access.disk, access.profile));
+    obstacles.extend(of_kubelet(access.disk, access.profile));
     programs(access, obstacles);
     let pods = pods(access, obstacles);
     if let Some(cri) = cri {
@@ -142,8 +145,51 @@ fn disks(access: &Access, obstacles: &mut Vec<Obstacle>) {
 }
 
 /// How many more files a file system takes, if these are too few.
-pub(super) fn too_few_files(disk: &Disk, directory: &Path) -> Option<u64> {
+fn too_few_files(disk: &Disk, directory: &Path) -> Option<u64> {
     disk.free_files(directory).filter(|left| *left < MIN_FILES)
+}
+
+/// Finds what any user can do to the machine so that the kubelet or its containers do not start until the next boot.
+pub(crate) fn of_kubelet(disk: &Disk, profile: &Profile) -> Vec<Obstacle> {
+    if profile.with_role(Role::Kubelet).is_none() {
+        return Vec::new();
+    }
+    // As root, the operator would follow the user's links.
+    let obstacle = |subject: &str, text: String, deed: &str| Obstacle {
+        kind: ObstacleKind::Host,
+        subject: subject.to_owned(),
+        text,
+        hint: format!("{deed}, or reboot the node: rescue-kit explain RK0025"),
+    };
+    let run = Path::new("/run");
+    let is_full = disk
+        .free_bytes(run)
+        .is_ok_and(|free| free < MIN_FREE_IN_RUN)
+        || too_few_files(disk, run).is_some();
+    let full = is_full.then(|| {
+        let text = "/run is full, so the container runtime can start no pod".to_owned();
+        obstacle(
+            "/run",
+            text,
+            "delete what fills it as its owner, not as root",
+        )
+    });
+    let mount = kubelet::unreadable_mount().map(|what| {
+        let text = format!(
+            "the kubelet cannot read the table of mounts, and would exit at its start: {what}"
+        );
+        obstacle(
+            "mounts",
+            text,
+            "unmount it (that of a user as that user, not as root)",
+        )
+    });
+    let groups = kubelet::unwatchable_groups().map(|what| {
+        let text =
+            format!("the kubelet watches all control groups, and can exit at its start: {what}");
+        obstacle("control groups", text, "have that user remove them")
+    });
+    [full, mount, groups].into_iter().flatten().collect()
 }
 
 /// Finds units without their program, as after half an upgrade of a package: they run, but cannot start again.

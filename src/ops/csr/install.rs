@@ -14,8 +14,7 @@ use crate::ops::csr::{CsrError, History, PEM_LIMIT, Pending};
 use crate::ops::target::Target;
 use crate::pki::cert::Cert;
 use crate::pki::chain;
-use crate::pki::crypto::{self, Signer};
-use crate::pki::key::PrivateKey;
+use crate::pki::crypto;
 use crate::pki::name::is_id;
 use crate::pki::utc::Utc;
 use crate::plan::Given;
@@ -398,17 +397,15 @@ fn find_key(
         certs,
     } = answer;
     let leaf = &certs[0];
-    if let Some(pem) = pending.dir.read_within(&entry.key_file(), PEM_LIMIT)? {
-        let key = PrivateKey::from_pem(&pem).ok();
-        let public = key.and_then(|key| Signer::load(&key).ok());
-        if public.is_some_and(|signer| signer.public_bits() == leaf.public_bits()) {
-            let key = Some(pending.path.join(entry.key_file()));
-            return Ok(Ok(Given {
-                chain: certs,
-                key,
-                is_changeable: false,
-            }));
-        }
+    if let Some(pem) = pending.dir.read_within(&entry.key_file(), PEM_LIMIT)?
+        && crypto::is_key_of(&pem, leaf)
+    {
+        let key = Some(pending.path.join(entry.key_file()));
+        return Ok(Ok(Given {
+            chain: certs,
+            key,
+            is_changeable: false,
+        }));
     }
     let credential = inventory.credential(&entry.id);
     let in_place = credential.and_then(|credential| credential.key.present());

@@ -104,6 +104,12 @@ const CURVES: [(KeyAlgorithm, &EcdsaSigningAlgorithm); 3] = [
     (KeyAlgorithm::EcdsaP521, &lc::ECDSA_P521_SHA512_ASN1_SIGNING),
 ];
 
+/// Whether a PEM text has the private key of the certificate.
+pub fn is_key_of(pem: &[u8], cert: &Cert) -> bool {
+    let key = PrivateKey::from_pem(pem);
+    key.is_ok_and(|key| Signer::load(&key).is_ok_and(|signer| signer.fits(cert)))
+}
+
 impl Signer {
     /// Accepts RSA with 2048 to 8192 bits, P-256, P-384, P-521 (also with explicit parameters) and Ed25519.
     pub fn load(key: &PrivateKey) -> Result<Self, CryptoError> {
@@ -147,9 +153,14 @@ impl Signer {
         &self.spki
     }
 
-    /// The content of the BIT STRING in [`Self::spki`]; equal to [`Cert::public_bits`] if the certificate belongs to the key.
+    /// The content of the BIT STRING in [`Self::spki`].
     pub fn public_bits(&self) -> &[u8] {
         &self.public_bits
+    }
+
+    /// Whether this is the private key of the certificate.
+    pub fn fits(&self, cert: &Cert) -> bool {
+        self.public_bits == cert.public_bits()
     }
 
     /// The DER of the `AlgorithmIdentifier` that belongs to [`Self::sign`]: SHA-256 for RSA and P-256, SHA-384 for P-384,

@@ -72,7 +72,7 @@ impl Authority {
     /// Selects the certificate that belongs to `key`; the other certificates of the file become the chain.
     pub fn among(certs: &[Cert], key: &PrivateKey) -> Result<Self, IssueError> {
         let signer = Signer::load(key)?;
-        let fits = |cert: &&Cert| cert.public_bits() == signer.public_bits();
+        let fits = |cert: &&Cert| signer.fits(cert);
         let Some(cert) = certs.iter().find(fits).or_else(|| certs.first()) else {
             return Err(IssueError::NoCertificate);
         };
@@ -94,7 +94,7 @@ impl Authority {
             });
         }
         let signer = Signer::load(key)?;
-        if signer.public_bits() != cert.public_bits() {
+        if !signer.fits(&cert) {
             return Err(IssueError::Mismatch {
                 subject: cert.subject,
             });

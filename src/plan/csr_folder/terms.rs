@@ -197,8 +197,7 @@ impl Terms {
             .collect()
     }
 
-    /// The names in a worker's server certificate by which clients may know the API server. A worker chooses its name when it joins, and a
-    /// pattern for the addresses of workers can match those of control planes.
+    /// The names in a worker's server certificate by which clients may know the API server. A worker chooses its name when it joins.
     fn names_of_api_server(&self, asks: &Asks, entry: &Entry, profile: &Profile) -> Vec<String> {
         let is_client = |usage: &String| usage == Usage::ClientAuth.rfc_name();
         let usages = &asks.extended_usages;
@@ -261,7 +260,18 @@ impl Terms {
         if self.names.is_empty() && !is_limited(profile) && !is_kubelet {
             return Vec::new();
         }
-        let matches = |name: &str| self.names.iter().any(|pattern| matches(pattern, name));
+        // A pattern for the addresses or names of workers can match those of a control plane.
+        let is_literal = is_kubelet && profile.admin.is_empty();
+        let matches = |name: &str| {
+            let mut patterns = self.names.iter();
+            patterns.any(|pattern| {
+                if is_literal {
+                    pattern == name
+                } else {
+                    matches(pattern, name)
+                }
+            })
+        };
         let groups = asks.groups.iter().filter(|_| !self.names.is_empty());
         // Some clients accept a common name where there is no alternative name.
         let subject = asks.common_name.iter().chain(groups);
@@ -462,7 +472,7 @@ impl Refusal {
                 "do not sign it; ask who made it"
             },
             Self::Differs(_) => "do not sign it; ask for the folder again",
-            Self::Names(_) => "allow them if they are right: --allow-name PATTERN",
+            Self::Names(_) => "allow each that is right, in full: --allow-name NAME",
             Self::Subject(_) => {
                 "do not sign it, unless you know why it needs them: --allow-subject NAME"
             },

@@ -7,13 +7,13 @@ pub(crate) mod serving;
 pub(crate) mod worker;
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::host::clock;
 use crate::host::fs::rights::FIRST_USER;
 use crate::host::https;
 use crate::host::kube::{Kube, KubeError};
+use crate::host::kubelet;
 use crate::host::listener;
 use crate::host::parallel;
 use crate::node::live_state::{
@@ -32,10 +32,6 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 /// How long a proof waits for a kubelet that is starting.
 const START: Duration = Duration::from_secs(10);
-
-/// The kubelet opens this socket after cAdvisor and the container manager have started, whose failures make it exit. It serves its port
-/// and renews its lease before that. `--root-dir` does not change the path (kubernetes/kubelet, `pkg/apis/deviceplugin/v1beta1/constants.go`).
-pub(crate) const DEVICE_PLUGIN_SOCKET: &str = "/var/lib/kubelet/device-plugins/kubelet.sock";
 
 /// Asks etcd, the API server and the kubelet in parallel: each that does not answer takes the whole timeout.
 pub(super) fn look(access: &Access, depth: Depth, live: &mut Live) {
@@ -307,14 +303,13 @@ fn silent_ports(
 /// Checks that a running kubelet has finished its start, before which it starts no pod.
 fn start_of_kubelet(profile: &Profile, live: &Live, depth: Depth) -> Option<Check> {
     let kubelet = profile.with_role(Role::Kubelet)?;
-    let socket = Path::new(DEVICE_PLUGIN_SOCKET);
-    (is_running(&live.consumers, &kubelet.id) && socket.exists()).then(|| {
+    is_running(&live.consumers, &kubelet.id).then(|| {
         let patience = if depth == Depth::Proof {
             START
         } else {
             Duration::ZERO
         };
-        let has_started = || (!listener::is_stale(socket)).then_some(());
+        let has_started = || (!kubelet::is_starting()).then_some(());
         let started = clock::wait_for(
             Instant::now() + patience,
             Duration::from_millis(100),

@@ -1,17 +1,15 @@
-//! Finds what any user can do to the machine so that the kubelet or its containers do not start until the next boot.
+//! Finds out whether the kubelet has finished its start, and what users have made that it cannot read when it starts.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
-use crate::host::fs::Disk;
-use crate::node::live_state::{Obstacle, ObstacleKind};
-use crate::node::profile::{Profile, Role};
-use crate::observe::live::obstacles::too_few_files;
+use crate::host::listener;
 use crate::pki::name::word;
 
-/// The free bytes that the container runtime needs for its state. `/run` is small on small machines.
-const MIN_FREE_IN_RUN: u64 = 2 << 20;
+/// The kubelet opens this socket after cAdvisor and the container manager have started, whose failures make it exit. It serves its port
+/// and renews its lease before that. `--root-dir` does not change the path (kubernetes/kubelet, `pkg/apis/deviceplugin/v1beta1/constants.go`).
+pub const DEVICE_PLUGIN_SOCKET: &str = "/var/lib/kubelet/device-plugins/kubelet.sock";
 /// Where users can make control groups: with cgroup v2, and with v1 if root has delegated that controller.
 const USER_SLICES: [&str; 2] = [
     "/sys/fs/cgroup/user.slice",
@@ -21,54 +19,18 @@ const USER_SLICES: [&str; 2] = [
 const MOST_GROUPS: usize = 4000;
 const PATH_MAX: usize = 4096;
 
-/// The obstacles of the running machine, if it has a kubelet.
-pub(crate) fn obstacles(disk: &Disk, profile: &Profile) -> Vec<Obstacle> {
-    if profile.with_role(Role::Kubelet).is_none() {
-        return Vec::new();
-    }
-    // As root, the operator would follow the user's links.
-    let obstacle = |subject: &str, text: String, deed: &str| Obstacle {
-        kind: ObstacleKind::Host,
-        subject: subject.to_owned(),
-        text,
-        hint: format!("{deed}, or reboot the node: rescue-kit explain RK0025"),
-    };
-    let run = Path::new("/run");
-    let is_full = disk
-        .free_bytes(run)
-        .is_ok_and(|free| free < MIN_FREE_IN_RUN)
-        || too_few_files(disk, run).is_some();
-    let full = is_full.then(|| {
-        let text = "/run is full, so the container runtime can start no pod".to_owned();
-        obstacle(
-            "/run",
-            text,
-            "delete what fills it as its owner, not as root",
-        )
-    });
-    let mount = unreadable_mount().map(|what| {
-        let text = format!(
-            "the kubelet cannot read the table of mounts, and would exit at its start: {what}"
-        );
-        obstacle(
-            "mounts",
-            text,
-            "unmount it (that of a user as that user, not as root)",
-        )
-    });
-    let groups = USER_SLICES
-        .iter()
-        .find_map(|slices| unwatchable_groups(Path::new(slices)));
-    let groups = groups.map(|what| {
-        let text =
-            format!("the kubelet watches all control groups, and can exit at its start: {what}");
-        obstacle("control groups", text, "have that user remove them")
-    });
-    [full, mount, groups].into_iter().flatten().collect()
+/// Whether the kubelet has not yet opened the socket that an earlier one has left. If none has, nothing shows it.
+pub fn is_starting() -> bool {
+    listener::is_stale(Path::new(DEVICE_PLUGIN_SOCKET))
 }
 
 /// The first slice of a user at which cAdvisor's `inotify_add_watch` can fail.
-fn unwatchable_groups(slices: &Path) -> Option<String> {
+pub fn unwatchable_groups() -> Option<String> {
+    let mut all = USER_SLICES.iter();
+    all.find_map(|slices| unwatchable_in(Path::new(slices)))
+}
+
+fn unwatchable_in(slices: &Path) -> Option<String> {
     directories(slices).find_map(|slice| {
         let why = fault_of_groups(&slice)?;
         Some(format!(
@@ -103,7 +65,7 @@ fn directories(parent: &Path) -> impl Iterator<Item = PathBuf> {
 }
 
 /// The first mount at which Go programs fail. Reads no further: a user can have a thousand of any length.
-fn unreadable_mount() -> Option<String> {
+pub fn unreadable_mount() -> Option<String> {
     let table = BufReader::new(File::open("/proc/self/mounts").ok()?);
     let mut lines = table.split(b'\n').map_while(Result::ok);
     lines.find_map(|line| fault_of_mount(&String::from_utf8_lossy(&line)))
@@ -161,15 +123,15 @@ mod tests {
         for groups in [&upper, &lower] {
             fs::create_dir_all(groups).unwrap();
         }
-        assert_eq!(unwatchable_groups(slices.path()), None);
+        assert_eq!(unwatchable_in(slices.path()), None);
         fs::rename(at("user-1501.slice"), upper.join("moved")).unwrap();
         let deep = "those in user-1500.slice are nested too deeply";
-        assert_eq!(unwatchable_groups(slices.path()).unwrap(), deep);
+        assert_eq!(unwatchable_in(slices.path()).unwrap(), deep);
         fs::remove_dir_all(at("user-1500.slice")).unwrap();
         for number in 0..=MOST_GROUPS {
             fs::create_dir_all(at(&format!("user-7.slice/{number}"))).unwrap();
         }
         let many = "those in user-7.slice are too many";
-        assert_eq!(unwatchable_groups(slices.path()).unwrap(), many);
+        assert_eq!(unwatchable_in(slices.path()).unwrap(), many);
     }
 }
