@@ -76,6 +76,17 @@ fn only_cli_reads_arguments_and_prints() {
     );
 }
 
+/// `display()` would let the name of a file add sentences to a message. With `to_string()` it makes the path of a record.
+#[test]
+fn messages_take_paths_from_shown() {
+    let has_display = |code: &str| {
+        let mut rests = code.split(".display()").skip(1);
+        rests.any(|rest| !rest.trim_start().starts_with(".to_string()"))
+    };
+    let wrong = files().into_iter().filter(|(_, code)| has_display(code));
+    assert_eq!(wrong.map(|(file, _)| file).collect::<Vec<_>>(), [""; 0]);
+}
+
 #[test]
 fn the_source_has_no_todo_notes() {
     holds_only_in(

@@ -253,7 +253,7 @@ pub fn entry_name(place: &Place) -> String {
     let parts = path
         .iter()
         .map(|part| if part == ".." { "_..".as_ref() } else { part });
-    format!("files/{}", parts.collect::<PathBuf>().display())
+    format!("files/{}", parts.collect::<PathBuf>().to_string_lossy())
 }
 
 /// The private key in a file.

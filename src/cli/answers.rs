@@ -7,6 +7,7 @@ use crate::cli::config;
 use crate::cli::error::Failure;
 use crate::cli::{context, examples};
 use crate::node::profile::nearest;
+use crate::pki::name::Shown as _;
 use crate::plan::options::is_answer;
 
 /// Returns the command-line definition with the answers as default values.
@@ -16,7 +17,7 @@ pub(super) fn apply(words: &[OsString]) -> Result<clap::Command, Failure> {
     };
     let bytes = config::instructions(&path)?;
     let command = defaults(&String::from_utf8_lossy(&bytes)).map_err(|why| {
-        Failure::usage(format!("{} {why}", path.display()), "rescue-kit run --help")
+        Failure::usage(format!("{} {why}", path.shown()), "rescue-kit run --help")
     })?;
     // A healthy tree on the stick that brought the answers would be rescued in the place of the node.
     let roots = command.get_arguments().filter(|arg| arg.get_id() == "root");

@@ -20,7 +20,7 @@ use crate::ops::ledger::{Ledger, read as read_ledger};
 use crate::ops::rescue;
 use crate::ops::runs;
 use crate::ops::target::Target;
-use crate::pki::name::{printable, printable_path, word};
+use crate::pki::name::{Shown as _, printable, printable_path, word};
 use crate::plan::step::StepId;
 use crate::report::audit;
 use crate::report::ledger;
@@ -201,7 +201,7 @@ fn verify(context: &Context, tarball: &Path, signer: Option<&Path>) -> Result<Ex
     let verified = match audit::verify(&bytes, signer.as_deref()) {
         Ok(verified) => verified,
         Err(error) => {
-            let text = format!("{} is not intact: {error}", tarball.display());
+            let text = format!("{} is not intact: {error}", tarball.shown());
             return Err(Failure::new(
                 Exit::Attention,
                 text,

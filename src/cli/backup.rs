@@ -26,7 +26,7 @@ use crate::ops::rescue;
 use crate::ops::restore;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
-use crate::pki::name::{printable, printable_path, quoted, word};
+use crate::pki::name::{Shown as _, printable, printable_path, quoted, word};
 
 pub(super) fn backup(context: &Context, command: &BackupCommand) -> Result<Exit, Failure> {
     match command {
@@ -131,7 +131,7 @@ fn verify(
     let sha256 = Digest::of(&bytes);
     let plain = secret::decrypted(context, archive, bytes, identity, passphrase_file)?;
     let backup = Backup::unpack(&plain).map_err(|error| {
-        let text = format!("{} is damaged, or is not a backup", archive.display());
+        let text = format!("{} is damaged, or is not a backup", archive.shown());
         let mut failure = Failure::new(Exit::Refused, text, "rescue-kit backup list");
         failure.causes.push(error.to_string());
         failure
@@ -300,7 +300,7 @@ fn refuse_unsafe_copy(directory: &Path) -> Result<(), Failure> {
     match plain.ancestors().find(|part| part.is_symlink()) {
         Some(link) => Err(Failure::new(
             Exit::Refused,
-            format!("{} is a link", link.display()),
+            format!("{} is a link", link.shown()),
             hint,
         )),
         None => Ok(()),
@@ -317,7 +317,7 @@ fn refuse_former_key(archive: &Path, id: Option<String>) -> Result<(), Failure> 
 
 fn needs_digest(archive: &Path, what: &str) -> Failure {
     let hint = "if you mean that, type the digest that was printed when the backup was made (`backup list` has those that stayed on the node): --sha256 DIGEST";
-    Failure::new(Exit::Refused, format!("{} {what}", archive.display()), hint)
+    Failure::new(Exit::Refused, format!("{} {what}", archive.shown()), hint)
 }
 
 /// Refuses a directory in the place of an archive: it has neither a digest nor a signature, so whoever can change a stick could put any
@@ -326,7 +326,7 @@ fn refuse_directory(directory: &Path) -> Result<(), Failure> {
     if !directory.is_dir() {
         return Ok(());
     }
-    let text = format!("{} is a directory, not a backup", directory.display());
+    let text = format!("{} is a directory, not a backup", directory.shown());
     let hint = "name another backup: rescue-kit backup list; only for a copy that you made and that never left this machine: --plain-copy";
     Err(Failure::new(Exit::Refused, text, hint))
 }

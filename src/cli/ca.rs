@@ -23,7 +23,7 @@ use crate::ops::stage_ca;
 use crate::ops::target::Target;
 use crate::pki::cert_template::Template;
 use crate::pki::digest::Digest;
-use crate::pki::name::{printable, printable_path, visible};
+use crate::pki::name::{Shown as _, printable, printable_path, visible};
 use crate::plan::rotation::{NewPair, Phase, Rotation, Successor};
 use crate::plan::{Policy, Renewal};
 use crate::report::rotation as text;
@@ -89,7 +89,7 @@ fn stage(context: &Context, out: &Path) -> Result<Exit, Failure> {
 fn init(context: &Context, args: &CaInit) -> Result<Exit, Failure> {
     let bytes = config::instructions(&args.template)?;
     let template = Template::parse(&bytes).map_err(|error| {
-        let text = format!("{} {error}", args.template.display());
+        let text = format!("{} {error}", args.template.shown());
         Failure::usage(text, "see templates/ca.json for the format")
     })?;
     preview::refuse(context, "`ca init` replaces no file")?;
@@ -98,7 +98,7 @@ fn init(context: &Context, args: &CaInit) -> Result<Exit, Failure> {
         context,
         &format!(
             "Create a new CA, which no node trusts yet, in {}?",
-            args.out.display()
+            args.out.shown()
         ),
     )?;
     let choice = config::choice(context.global)?;
@@ -258,7 +258,7 @@ fn ask_to_begin(context: &Context, out: &Path) -> Result<(), Failure> {
     config::refuse_foreign_place(out)?;
     let question = format!(
         "Create new keys, which no node trusts yet, in {}?",
-        out.display()
+        out.shown()
     );
     execution::ask(context, &question)
 }

@@ -23,6 +23,7 @@ use crate::ops::failure::RescueError;
 use crate::ops::inspect::{Inspection, inspect_node};
 use crate::ops::rescue::{self, Done};
 use crate::ops::target::{Choice, Target};
+use crate::pki::name::Shown as _;
 use crate::plan::Policy;
 use crate::report::{self, text};
 use crate::verify::verdict::Word;
@@ -52,14 +53,14 @@ pub(super) fn drill(context: &Context, arguments: &Drill) -> Result<Exit, Failur
             directory.unmake()?;
         }
         if arguments.guided {
-            let text = format!("{} (--keep keeps it)", root.display());
+            let text = format!("{} (--keep keeps it)", root.shown());
             stdout(&format!(
                 "\n{}",
                 text::labelled("removed", "removed", &text)
             ));
         }
     } else if !context.json() {
-        stdout(&format!("files  {}\n", root.display()));
+        stdout(&format!("files  {}\n", root.to_string_lossy()));
     }
     exit
 }
@@ -101,7 +102,7 @@ fn workshop(arguments: &Drill) -> Result<(PathBuf, Destination), Failure> {
         return Ok((work, directory));
     }
     // Another user may own this directory, and could replace the files.
-    let text = format!("{} exists", work.display());
+    let text = format!("{} exists", work.shown());
     Err(Failure::new(Exit::Refused, text, "try again"))
 }
 
@@ -120,7 +121,7 @@ fn guided_rescue(context: &Context, scenario: Scenario, made: &Made) -> Result<E
     stdout(&story(scenario));
     let text = format!(
         "{} (generated for this drill; it changes no other files)",
-        made.root.display()
+        made.root.shown()
     );
     stdout(&format!("{}\n", text::labelled("files ", "files ", &text)));
     let global = Global {
@@ -221,7 +222,7 @@ fn rescued(
             "rescued in {}.{:03} s\naudit  {}\nsigner {}\n\n",
             done.elapsed_ms / 1000,
             done.elapsed_ms % 1000,
-            audit.display(),
+            audit.shown(),
             done.audit.fingerprint
         ));
         stdout(&report::verdict::verdict(&done.verdict, &context.painter));

@@ -18,7 +18,7 @@ use crate::ops::csr::CsrError;
 use crate::ops::failure::{AccessError, RescueError, Unnamed};
 use crate::ops::kit::KitError;
 use crate::ops::target::TargetError;
-use crate::pki::name::{quoted, word};
+use crate::pki::name::{Shown as _, quoted, word};
 use crate::report::audit::AuditError;
 
 /// A failure as the operator sees it.
@@ -59,7 +59,7 @@ impl Failure {
 
     /// A file of this host that cannot be read.
     pub fn unreadable(path: &Path, error: &std::io::Error) -> Self {
-        let text = format!("cannot read {}", path.display());
+        let text = format!("cannot read {}", path.shown());
         Self {
             causes: vec![error.to_string()],
             ..Self::new(Exit::Refused, text, "check the path")

@@ -32,7 +32,7 @@ use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::AuditKey;
-use crate::pki::name::{printable_path, quoted, quoted_path, word};
+use crate::pki::name::{Shown as _, printable_path, quoted, quoted_path, word};
 use crate::plan::diff::{self, Diff};
 use crate::plan::step::{Commit, Remaining, StepId};
 use crate::plan::{Plan, Policy};
@@ -257,7 +257,7 @@ pub(super) fn refuse_signing_for_copy(target: &Target, key: Option<&Path>) -> Re
     }
     let text = format!(
         "your key would sign what the copied files in {} say about an earlier run",
-        target.state.root().display()
+        target.state.root().shown()
     );
     Err(Failure::new(Exit::Refused, text, WITHOUT_KEY))
 }
@@ -327,7 +327,7 @@ pub(super) fn audit_key(
     let text = secret::own(context, path)?;
     AuditKey::load(&text).map(Some).map_err(|error| {
         let hint = "use an unencrypted Ed25519 key: ssh-keygen -t ed25519 -N '' -f FILE";
-        Failure::new(Exit::Refused, format!("{} {error}", path.display()), hint)
+        Failure::new(Exit::Refused, format!("{} {error}", path.shown()), hint)
     })
 }
 

@@ -10,13 +10,14 @@ use crate::cli::exit::Exit;
 use crate::cli::terminal::{document, stdout};
 use crate::host::clock;
 use crate::ops;
+use crate::pki::name::Shown as _;
 use crate::report::{fleet, html};
 
 pub(super) fn fleet(context: &Context, folder: &Path) -> Result<Exit, Failure> {
     let now = config::stated(context.global)?.unwrap_or_else(clock::system_now);
     let fleet = ops::fleet::fleet(folder, now)?;
     if fleet.hosts.is_empty() {
-        let text = format!("{} has no results", folder.display());
+        let text = format!("{} has no results", folder.shown());
         let hint = "one file a host: rescue-kit inspect --output json >FOLDER/HOST.json";
         return Err(Failure::new(Exit::Refused, text, hint));
     }

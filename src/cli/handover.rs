@@ -58,7 +58,7 @@ fn write_files(context: &Context, out: &Path, files: &[File]) -> Result<Vec<Made
 
 fn list(context: &Context, made: &[Made]) {
     for Made { path, what, .. } in made {
-        stdout(&format!("{}\n", path.display()));
+        stdout(&format!("{}\n", path.to_string_lossy()));
         stdout(&labelled("   ", "   ", what));
     }
     if context.global.check {

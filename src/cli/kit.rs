@@ -16,7 +16,7 @@ use crate::host::parallel;
 use crate::ops::kit::verify::{self, Verified};
 use crate::ops::kit::{self, BINARY, Built, ExistingKit, File};
 use crate::pki::file_signature;
-use crate::pki::name::{printable, printable_path, quoted_path, word};
+use crate::pki::name::{Shown as _, printable, printable_path, quoted_path, word};
 use crate::pki::utc::Utc;
 
 /// The largest binary, in bytes.
@@ -147,7 +147,9 @@ fn verify(
     signer: Option<&Path>,
 ) -> Result<Exit, Failure> {
     let directory = directory.map_or_else(own_directory, |named| Ok(named.to_path_buf()))?;
-    let signer = signer.map(public_key).transpose()?;
+    let signer = signer
+        .map(|path| public_key(path, &directory))
+        .transpose()?;
     let (pages, (kit, mut own)) =
         parallel::both(pages, || (verify::compare(&directory), kit::contents()));
     own.extend(pages?);
@@ -171,11 +173,18 @@ fn own_directory() -> Result<PathBuf, Failure> {
     Ok(program.parent().map(Path::to_path_buf).unwrap_or_default())
 }
 
-fn public_key(path: &Path) -> Result<Vec<u8>, Failure> {
+fn public_key(path: &Path, kit: &Path) -> Result<Vec<u8>, Failure> {
     let text = config::instructions(path)?;
+    if let (Ok(key), Ok(kit)) = (path.canonicalize(), kit.canonicalize())
+        && key.starts_with(kit)
+    {
+        let text = format!("{} is part of the kit, and proves no origin", path.shown());
+        let hint = "name your own copy of the signer's key: --signer FILE";
+        return Err(Failure::new(Exit::Refused, text, hint));
+    }
     file_signature::fingerprint(&text).map_err(|error| {
         let hint = "name an Ed25519 public key: signer.pub, or the FILE.pub that ssh-keygen wrote";
-        Failure::new(Exit::Refused, format!("{} {error}", path.display()), hint)
+        Failure::new(Exit::Refused, format!("{} {error}", path.shown()), hint)
     })?;
     Ok(text)
 }

@@ -20,7 +20,7 @@ use crate::ops::access::refresh::{Copied, CopyState, Deed, Refreshed, Users};
 use crate::ops::access::user;
 use crate::ops::access::user::{MASTERS, Made, UserRequest};
 use crate::pki::cert::Cert;
-use crate::pki::name::{printable, printable_path};
+use crate::pki::name::{Shown as _, printable, printable_path};
 use crate::pki::utc::Utc;
 use crate::report::ics::Event;
 use crate::report::{kubeconfigs, text};
@@ -132,12 +132,12 @@ fn copies_text(context: &Context, done: &Refreshed) -> String {
             CopyState::LeftAlone => "left alone",
             CopyState::Refreshed => "refreshed",
         };
-        let path = copy.path.display();
+        let path = copy.path.shown();
         let what = match (&copy.before, &copy.kept) {
             (Some(before), Some(kept)) => {
                 format!(
                     "{path}, which was valid until {before}; the old file is {}",
-                    kept.display()
+                    kept.shown()
                 )
             },
             (Some(before), None) => format!("{path}: {}; valid until {before}", copy.why),
@@ -226,7 +226,7 @@ fn print_made(context: &Context, args: &UserArgs, made: &Made, out: Option<&Path
         return context.answer("kubeconfig", Some(&made.inventory), true, payload);
     }
     match out {
-        Some(path) => stdout(&format!("{}\n", path.display())),
+        Some(path) => stdout(&format!("{}\n", path.to_string_lossy())),
         None => document(&made.text),
     }
     if !context.global.quiet {

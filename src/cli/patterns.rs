@@ -12,7 +12,7 @@ use clap::parser::ValueSource;
 
 use crate::cli::error::Failure;
 use crate::host::fs::medium;
-use crate::pki::name::word;
+use crate::pki::name::{self, word};
 
 const BARE: &str = "begin paths and patterns with ./, or work in another directory";
 
@@ -92,9 +92,5 @@ fn is_foreign(directory: &Path) -> bool {
 
 /// Whether the last name of a path reads like a part of a message.
 fn is_sentence(path: &Path) -> bool {
-    // A font can show any sign that it lacks as a blank.
-    let is_blank = |c: char| c.is_whitespace() || !c.is_ascii() && !c.is_alphanumeric();
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let blanks = name.matches(is_blank).count();
-    blanks > 2 || blanks > 0 && name.contains([':', ';'])
+    name::is_sentence(&path.file_name().unwrap_or_default().to_string_lossy())
 }

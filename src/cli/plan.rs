@@ -16,7 +16,7 @@ use crate::ops::origin;
 use crate::ops::rescue;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
-use crate::pki::name::json_fault;
+use crate::pki::name::{Shown as _, json_fault};
 use crate::plan::{Plan, Policy, diff};
 use crate::report::text;
 
@@ -90,7 +90,7 @@ pub(super) fn read(file: &Path) -> Result<Vec<u8>, Failure> {
 
 pub(super) fn parse(file: &Path, bytes: &[u8]) -> Result<Plan, Failure> {
     serde_json::from_slice(bytes).map_err(|error| {
-        let text = format!("{} is not a plan: {}", file.display(), json_fault(&error));
+        let text = format!("{} is not a plan: {}", file.shown(), json_fault(&error));
         Failure::new(Exit::Refused, text, "make one: rescue-kit plan --out FILE")
     })
 }
@@ -129,7 +129,7 @@ fn save(target: &Target, out: &Path, plan: &Plan) -> Result<(), Failure> {
     if bytes.len() as u64 > MOST_BYTES {
         let text = format!(
             "{} would have more than {} MiB, which `apply` does not read",
-            out.display(),
+            out.shown(),
             MOST_BYTES >> 20
         );
         return Err(Failure::new(

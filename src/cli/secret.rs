@@ -17,11 +17,11 @@ use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
 use crate::cli::patterns;
 use crate::cli::signals;
-use crate::cli::terminal::{prompt, stderr};
+use crate::cli::terminal::{prompt, stderr, warning};
 use crate::host::encryption::{self, EncryptionError, Keys, Readers};
 use crate::host::fs::is_descriptor;
 use crate::ops::copies::Elsewhere;
-use crate::pki::name::printable;
+use crate::pki::name::{Shown as _, printable};
 use crate::report::text::labelled;
 
 /// The largest key or passphrase file, in bytes.
@@ -29,6 +29,8 @@ const LIMIT: usize = 1 << 20;
 
 /// The shortest passphrase that may be typed for copies, in characters.
 const SHORTEST: usize = 12;
+
+const ON_FOREIGN_DISK: &str = "is a file on a removable disk or a share";
 
 /// Reads a passphrase from a file, else asks for it. `of` names what it belongs to.
 pub(super) fn passphrase(
@@ -38,8 +40,9 @@ pub(super) fn passphrase(
 ) -> Result<Zeroizing<String>, Failure> {
     if let Some(path) = file {
         let bytes = read(context, path)?;
+        warn_if_carried(path, "the passphrase")?;
         let text = std::str::from_utf8(&bytes).map_err(|_| {
-            let text = format!("{} is not UTF-8", path.display());
+            let text = format!("{} is not UTF-8", path.shown());
             Failure::new(Exit::Refused, text, "save it as UTF-8")
         })?;
         let line = text.strip_suffix('\n').unwrap_or(text);
@@ -67,6 +70,20 @@ pub(super) fn read(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>,
     }
 }
 
+/// Warns of a secret in clear on a removable disk or a share. A refusal could keep the operator from a restore.
+pub(super) fn warn_if_carried(path: &Path, what: &str) -> Result<(), Failure> {
+    let place = if is_open(path) {
+        holds_for(path, is_on_foreign_disk).then(|| format!("{} {ON_FOREIGN_DISK}", path.shown()))
+    } else {
+        config::foreign(path)?
+    };
+    if let Some(place) = place {
+        let text = format!("{place}, and is not encrypted: whoever can read it there has {what}");
+        warning(&printable(&text));
+    }
+    Ok(())
+}
+
 fn read_open(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let unreadable = |error: io::Error| Failure::unreadable(path, &error);
     let mut source: Box<dyn Read> = if is_stdin(path) {
@@ -74,7 +91,7 @@ fn read_open(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     } else if is_inherited(path) {
         Box::new(File::open(path).map_err(unreadable)?)
     } else {
-        let text = format!("{} was not open when rescue-kit started", path.display());
+        let text = format!("{} was not open when rescue-kit started", path.shown());
         return Err(Failure::new(
             Exit::Refused,
             text,
@@ -89,7 +106,7 @@ fn read_open(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
         .read_to_end(&mut bytes)
         .map_err(unreadable)?;
     if bytes.len() > LIMIT {
-        let text = format!("{} is too large for a key or a passphrase", path.display());
+        let text = format!("{} is too large for a key or a passphrase", path.shown());
         return Err(Failure::new(Exit::Refused, text, "name another file"));
     }
     Ok(bytes)
@@ -116,7 +133,7 @@ pub(super) fn own(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, 
     let hint = "others may know this secret; keep a new one in your own directory, or carry it encrypted by `age -p` and name: <(age -d FILE)";
     if is_open(path) {
         let why = if holds_for(path, is_on_foreign_disk) {
-            "is a file on a removable disk or a share"
+            ON_FOREIGN_DISK
         } else if holds_for(path, is_changeable_by_others) {
             "is a file that another user can change"
         } else if holds_for(path, is_public) {
@@ -124,7 +141,7 @@ pub(super) fn own(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>, 
         } else {
             return read(context, path);
         };
-        let text = format!("{} {why}", path.display());
+        let text = format!("{} {why}", path.shown());
         return Err(Failure::new(Exit::Refused, text, hint));
     }
     config::refuse_changeable(path)
@@ -262,7 +279,7 @@ pub(super) fn decrypted(
         if path.extension().is_some_and(|ending| ending == "age") {
             let text = format!(
                 "{} has the name of an encrypted copy, but is not encrypted",
-                path.display()
+                path.shown()
             );
             let hint = "name another backup: rescue-kit backup list";
             return Err(Failure::new(Exit::Refused, text, hint));
@@ -271,12 +288,14 @@ pub(super) fn decrypted(
     }
     let name = path.display().to_string();
     let refuse = |path: &Path, error: &EncryptionError| {
-        let text = format!("{} cannot be used: {error}", path.display());
-        Failure::new(
-            Exit::Refused,
-            text,
-            "--identity FILE, or --passphrase-file FILE",
-        )
+        let text = format!("{} cannot be used: {error}", path.shown());
+        let hint = match error {
+            EncryptionError::Locked => {
+                "name a plain copy in your own directory, not on a stick: install -m 600 KEY ~/plain && ssh-keygen -p -N '' -f ~/plain"
+            },
+            _ => "--identity FILE, or --passphrase-file FILE",
+        };
+        Failure::new(Exit::Refused, text, hint)
     };
     encryption::check_header(&bytes).map_err(|error| refuse(path, &error))?;
     let keys = match identity {
@@ -286,7 +305,9 @@ pub(super) fn decrypted(
         Some(identity) => {
             let text = read(context, identity)?;
             let text = String::from_utf8_lossy(&text);
-            Keys::from_text(&text).map_err(|error| refuse(identity, &error))?
+            let keys = Keys::from_text(&text).map_err(|error| refuse(identity, &error))?;
+            warn_if_carried(identity, "the key to the copies")?;
+            keys
         },
         None => {
             let text = format!("{name} is encrypted");

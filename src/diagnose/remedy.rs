@@ -31,6 +31,8 @@ pub enum Remedy {
     RenewCa,
     /// Have the certificates signed where the CA's key is.
     RequestCertificates,
+    /// Renew what is due, and restart what does not run or uses old files.
+    Restart,
     /// Finish the run. What was there before it has expired.
     Resume(String),
     /// Finish the run, or put everything back.
@@ -112,6 +114,7 @@ impl fmt::Display for Remedy {
                 "rescue-kit csr generate --out DIR; where the CA's key is, such as on a control plane: \
                  rescue-kit csr sign DIR --profile LAYOUT --node NAME --sha256 DIGEST --ca-cert ca.crt --ca-key ca.key; back here: rescue-kit csr install DIR",
             ),
+            Self::Restart => f.write_str("restart the affected components in order: rescue-kit run"),
             Self::Resume(run) => write!(f, "rescue-kit resume {run}"),
             Self::ResumeOrRollBack(run) => {
                 write!(f, "rescue-kit resume {run}, or: rescue-kit rollback {run}")

@@ -9,6 +9,7 @@ use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::pki::name::Shown as _;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions};
 
 /// How many bytes of stdout, and of stderr, are kept. The rest is read and dropped.
@@ -21,17 +22,17 @@ const GRACE: Duration = Duration::from_secs(1);
 #[non_exhaustive]
 pub enum CommandError {
     /// `argv` is empty, or its first word is not an absolute path.
-    #[error("the program `{}` is not an absolute path", program.display())]
+    #[error("the program `{}` is not an absolute path", program.shown())]
     NotAbsolute {
         /// Empty if `argv` is.
         program: PathBuf,
     },
-    #[error("cannot start {}", program.display())]
+    #[error("cannot start {}", program.shown())]
     Start { program: PathBuf, source: io::Error },
     /// The program did not end in time; its process group was killed.
-    #[error("{} did not end within {} s", program.display(), after.as_secs_f32())]
+    #[error("{} did not end within {} s", program.shown(), after.as_secs_f32())]
     TimedOut { program: PathBuf, after: Duration },
-    #[error("cannot wait for {}", program.display())]
+    #[error("cannot wait for {}", program.shown())]
     Wait { program: PathBuf, source: io::Error },
 }
 

@@ -34,9 +34,7 @@ pub enum EncryptionError {
     NoRecipient,
     #[error("it has no private key of age, and no Ed25519 or RSA key of SSH")]
     NoIdentity,
-    #[error(
-        "the private key in it is encrypted; make a plain copy with `cp KEY COPY && ssh-keygen -p -N '' -f COPY`"
-    )]
+    #[error("the private key in it is encrypted")]
     Locked,
     #[error("the key does not fit")]
     WrongKey,

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use serde::de::IgnoredAny;
 
 use crate::host::fs::{RunDir, StoreError};
+use crate::pki::name::Shown as _;
 
 /// The journal's file name in the run directory.
 pub const NAME: &str = "journal.jsonl";
@@ -22,21 +23,21 @@ const LIMIT: u64 = 256 << 20;
 #[non_exhaustive]
 pub enum JournalFileError {
     /// Appending failed. The incomplete line has been removed, or will be by the next append.
-    #[error("cannot append to the journal {}", path.display())]
+    #[error("cannot append to the journal {}", path.shown())]
     Append { path: PathBuf, source: io::Error },
     /// A line other than the last is not JSON.
-    #[error("line {line} of the journal {} is damaged", path.display())]
+    #[error("line {line} of the journal {} is damaged", path.shown())]
     Damaged {
         path: PathBuf,
         /// Counted from 1.
         line: usize,
     },
     /// The caller passed something else than a single line of JSON.
-    #[error("a record for the journal {} is not one line of JSON; this is a bug", path.display())]
+    #[error("a record for the journal {} is not one line of JSON; this is a bug", path.shown())]
     NotALine { path: PathBuf },
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("cannot sync the journal {} to disk", path.display())]
+    #[error("cannot sync the journal {} to disk", path.shown())]
     Sync { path: PathBuf, source: io::Error },
 }
 

@@ -59,7 +59,7 @@ impl Place {
 
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.path().display().fmt(f)
+        self.path().to_string_lossy().fmt(f)
     }
 }
 
@@ -70,7 +70,7 @@ impl Serialize for Place {
         } else {
             ""
         };
-        serializer.serialize_str(&format!("{prefix}{}", self.path().display()))
+        serializer.serialize_str(&format!("{prefix}{}", self.path().to_string_lossy()))
     }
 }
 

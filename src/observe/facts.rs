@@ -18,6 +18,7 @@ use crate::node::static_pod::{self, Flags, ManifestError, Mounts, Settings};
 use crate::node::unit_file::{self, Service};
 use crate::observe::clients::with_causes;
 use crate::observe::reader::Reader;
+use crate::pki::name::Shown as _;
 
 /// The prefix of the facts about the programs of units: `program:UNIT`.
 pub(super) const PROGRAM: &str = "program:";
@@ -173,7 +174,7 @@ fn from_webhooks(reader: &Reader, profile: &Profile, facts: &mut Facts) -> Resul
         };
         reader.note_configuration(&file, format!("{WEBHOOK}{server}"));
         for kubeconfig in static_pod::texts_of(&text, "kubeConfigFile") {
-            let why = format!("kubeConfigFile in {}", file.display());
+            let why = format!("kubeConfigFile in {}", file.shown());
             let kubeconfig = mounts.on_host(&kubeconfig);
             facts.add(format!("{WEBHOOK}{server}"), kubeconfig, why);
         }

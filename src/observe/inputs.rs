@@ -10,6 +10,7 @@ use crate::node::location::Observed;
 use crate::observe::reader::{Reader, parsed_certs, parsed_key};
 use crate::observe::{FORM, flaw_of_key};
 use crate::pki::cert::Cert;
+use crate::pki::name::Shown as _;
 use crate::pki::{chain, crypto, pem};
 
 /// Flags that name the CAs which a component trusts, each with a certificate that the component must accept.
@@ -79,7 +80,7 @@ pub(super) fn signers(
         let public = own.present().map(|own| own.public);
         let fits = |cert: &Cert| !cert.key.can_be_made() || public == Some(cert.key_digest());
         let is_separate = authorities.iter().all(|ca| ca.cert_path != cert);
-        let (cert, key) = (cert.display(), key.display());
+        let (cert, key) = (cert.shown(), key.shown());
         let why = match (certs, flaw) {
             (_, Some(flaw)) => format!("which {flaw}"),
             _ if !certs.first().is_some_and(fits) => format!("which is not the key of {cert}"),

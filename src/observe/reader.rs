@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use zeroize::Zeroizing;
 
 use crate::host::fs::disk::{self, Disk};
+use crate::host::fs::rights::is_trusted;
 use crate::host::fs::{Rights, StoreError};
 use crate::node::inventory::{KeyFacts, PublicKey};
 use crate::node::location::{Blob, Kind, Meta, Observed, Place, Version};
@@ -172,7 +173,7 @@ impl<'a> Reader<'a> {
     pub(super) fn leaf(&self, path: &Path) -> Result<Observed<Vec<Cert>>, StoreError> {
         let text = self.bytes(path)?;
         // Ansible and `inspect --from` refuse results of several megabytes, and these list every name.
-        let is_of_other = |(uid, _)| ![0, rustix::process::geteuid().as_raw()].contains(&uid);
+        let is_of_other = |(uid, _)| !is_trusted(uid);
         if text.present().is_some_and(|text| text.len() > 128 << 10)
             && self.as_read(path).is_some_and(is_of_other)
         {

@@ -18,7 +18,7 @@ use crate::pki::crypto::{self, CryptoError};
 use crate::pki::digest::Digest;
 use crate::pki::issue::{self, IssueError};
 use crate::pki::key::{KeyAlgorithm, KeyForm};
-use crate::pki::name::NameError;
+use crate::pki::name::{NameError, Shown as _};
 use crate::pki::utc::Utc;
 
 /// The default validity of a new CA in seconds, as kubeadm's.
@@ -60,10 +60,10 @@ pub enum CaError {
     #[error("only some of the new CAs were written")]
     Half(#[source] Box<Self>),
     /// A CA certificate of the node cannot be read.
-    #[error("{} cannot be read", .0.display())]
+    #[error("{} cannot be read", .0.shown())]
     Unreadable(PathBuf),
     /// The CA's key is on other nodes.
-    #[error("{} is a copy; its key is on the servers of the cluster", .0.display())]
+    #[error("{} is a copy; its key is on the servers of the cluster", .0.shown())]
     NoKey(PathBuf),
     #[error("this node has no CA of the layout `{0}`")]
     NoCa(String),
@@ -71,14 +71,14 @@ pub enum CaError {
     #[error("in the layout `{0}`, CAs are replaced where they are")]
     NoSoftware(String),
     /// A CA of the node is an intermediate CA, so the CA above it has to issue the new one.
-    #[error("{} is an intermediate CA: the CA above it has to issue the new one", .0.display())]
+    #[error("{} is an intermediate CA: the CA above it has to issue the new one", .0.shown())]
     NoRoot(PathBuf),
-    #[error("{} has no valid signature of its own key, so somebody may have changed it", .0.display())]
+    #[error("{} has no valid signature of its own key, so somebody may have changed it", .0.shown())]
     Changed(PathBuf),
-    #[error("{} {source}", path.display())]
+    #[error("{} {source}", path.shown())]
     Cert { path: PathBuf, source: CertError },
     /// A certificate that must not be in a trust bundle.
-    #[error("{} {why}", path.display())]
+    #[error("{} {why}", path.shown())]
     NoAnchor { path: PathBuf, why: String },
     #[error("the template's subject cannot be written")]
     Name(#[from] NameError),

@@ -16,6 +16,7 @@ use crate::ops::origin::Kind;
 use crate::ops::outage::Outage;
 use crate::pki::approval::ApprovalError;
 use crate::pki::crypto::CryptoError;
+use crate::pki::name::Shown as _;
 use crate::plan::Refusals;
 use crate::report::audit::AuditError;
 
@@ -125,7 +126,7 @@ pub enum RescueError {
         largest: Option<PathBuf>,
     },
     /// A restore with `--only-path` needs a path that the operator did not name.
-    #[error("{} {why}; nothing was changed", path.display())]
+    #[error("{} {why}; nothing was changed", path.shown())]
     Unnamed { path: PathBuf, why: Unnamed },
     /// The signature of a plan or backup is not one of an allowed signer.
     #[error("{path} is not approved; nothing was changed")]

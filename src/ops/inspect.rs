@@ -2,6 +2,7 @@
 
 use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{self, Finding};
+use crate::diagnose::remedy::Remedy;
 use crate::host::fs::StoreError;
 use crate::node::inventory::Inventory;
 use crate::observe::Depth;
@@ -19,10 +20,16 @@ pub fn inspect_node(target: &Target, renew_before: RenewBefore) -> Result<Inspec
     let inventory = target.observe(true, Depth::Running)?;
     let mut findings = finding::findings(&inventory, &target.profile, renew_before);
     let left = runs::left_open(target)?;
-    findings.extend(
-        left.half_way
-            .map(|(run, remedy)| Finding::of_unfinished(&run, remedy)),
-    );
+    if let Some((run, remedy)) = left.half_way {
+        // A new run would be refused, and the end of this one restarts the components.
+        for finding in findings
+            .iter_mut()
+            .filter(|one| one.remedy == Remedy::Restart)
+        {
+            finding.remedy = remedy.clone();
+        }
+        findings.push(Finding::of_unfinished(&run, remedy));
+    }
     let now = inventory.at;
     let active = left.standing.iter();
     findings.extend(active.map(|grant| Finding::of_active_grant(grant, now)));

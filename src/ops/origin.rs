@@ -16,7 +16,7 @@ use crate::pki::cert::Cert;
 use crate::pki::crypto;
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::NAMESPACE;
-use crate::pki::name::word;
+use crate::pki::name::{Shown as _, word};
 use crate::plan::{self, Given, Policy, Renewal};
 
 /// What the operator shows for a file.
@@ -160,7 +160,7 @@ pub fn refuse_earlier_plan(
     // Without the digest: the operator must have it from elsewhere.
     Err(RescueError::Stale(format!(
         "{} is an earlier plan than the last one of this node",
-        path.display()
+        path.shown()
     )))
 }
 
@@ -285,7 +285,7 @@ fn forged(
         let text = format!(
             "CA {} ({}) has no valid signature of its own key, and somebody else may have changed it",
             ca.id,
-            ca.cert_path.display()
+            ca.cert_path.shown()
         );
         (text, COPY_CA.to_owned())
     })

@@ -18,7 +18,7 @@ use crate::ops::failure::RescueError;
 use crate::ops::run_options::RunOptions;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
-use crate::pki::name::quoted_path;
+use crate::pki::name::{Shown as _, quoted_path};
 use crate::plan::step::{Commit, MetaPlan, Source};
 use crate::plan::{Plan, Purpose};
 
@@ -132,14 +132,14 @@ pub(super) fn preflight(
         if let Err(error) = disk.writable(parent) {
             let why = std::error::Error::source(&error)
                 .map_or_else(|| error.to_string(), ToString::to_string);
-            let text = format!("{} cannot be written: {why}", parent.display());
+            let text = format!("{} cannot be written: {why}", parent.shown());
             refusals.push(refuse(parent, text, "mount it writable, or run as root"));
         }
     }
     for commit in commits {
         if let Some((why, command)) = why_kept(target, commit)? {
             let path = commit.at.path();
-            let text = format!("{} cannot be replaced: it {why}", path.display());
+            let text = format!("{} cannot be replaced: it {why}", path.shown());
             // The path of a copy names another file on this machine, and with the root before it, its links can lead there.
             let hint = if target.disk.is_live() {
                 format!("{command} {}", quoted_path(path))
@@ -196,7 +196,7 @@ fn lacks_room(disk: &Disk, directory: &Path, needed: u64) -> Result<Option<Strin
     Ok((free < needed).then(|| {
         format!(
             "{} has {} MiB free, and the run needs {} MiB",
-            directory.display(),
+            directory.shown(),
             free >> 20,
             (needed >> 20) + 1
         )

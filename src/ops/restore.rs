@@ -23,7 +23,7 @@ use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::cert::Cert;
 use crate::pki::digest::Digest;
-use crate::pki::name::{quoted, word};
+use crate::pki::name::{Shown as _, quoted, word};
 use crate::pki::utc::Utc;
 use crate::plan::step::{Commit, MetaPlan, Phase, Phases, Slot, Source};
 use crate::plan::{FORMAT, Plan, Purpose};
@@ -184,7 +184,7 @@ pub fn read_backup(path: &str) -> Result<Zeroizing<Vec<u8>>, RescueError> {
         .ok_or_else(missing)?;
     let dir = RunDir::on_host(directory)?;
     Backup::read(&dir, name)?
-        .ok_or_else(|| RescueError::OtherBackup(format!("{} does not exist", path.display())))
+        .ok_or_else(|| RescueError::OtherBackup(format!("{} does not exist", path.shown())))
 }
 
 /// Reads a plain copy of the layout's files, such as those that vCluster makes in `/data/pki.bak`. Refuses it if another user can
@@ -204,7 +204,7 @@ pub fn read_copy(target: &Target, directory: &Path) -> Result<Backup, RescueErro
     let mut backup = backup.map_err(RescueError::Backup)?;
     if backup.manifest.entries.is_empty() {
         let name = &target.profile.name;
-        let why = format!("{} has no file of the layout {name}", directory.display());
+        let why = format!("{} has no file of the layout {name}", directory.shown());
         return Err(RescueError::OtherBackup(why));
     }
     // Exported Secrets are values of files that the caller has checked.

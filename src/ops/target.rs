@@ -18,6 +18,7 @@ use crate::observe::clients::{ClientError, Login};
 use crate::observe::{self, Depth, KnownFlags, ObserveOptions};
 use crate::ops::runs;
 use crate::pki::digest::Digest;
+use crate::pki::name::Shown as _;
 use crate::pki::utc::Utc;
 
 /// How long the management cluster may take to answer a request.
@@ -69,7 +70,7 @@ pub enum ProfileChoice {
 #[derive(Debug, thiserror::Error)]
 pub enum TargetError {
     /// No built-in profile matches the files.
-    #[error("no known layout is below {}", .0.display())]
+    #[error("no known layout is below {}", .0.shown())]
     NoLayout(PathBuf),
     #[error("profile {name} cannot be used")]
     Profile {
@@ -82,13 +83,13 @@ pub enum TargetError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The kubeconfig of the management cluster cannot be used.
-    #[error("cannot use {}", path.display())]
+    #[error("cannot use {}", path.shown())]
     Login {
         path: PathBuf,
         source: Box<ClientError>,
     },
     /// kubectl would change this object, too.
-    #[error("{} has not only the Secrets of one tenant's control plane, but also {other}", path.display())]
+    #[error("{} has not only the Secrets of one tenant's control plane, but also {other}", path.shown())]
     Mixed {
         path: PathBuf,
         /// Its kind and name.

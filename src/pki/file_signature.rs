@@ -39,7 +39,7 @@ pub enum SignError {
     #[error("cannot be used to sign")]
     Crypto(#[from] CryptoError),
     #[error(
-        "is encrypted; make a plain copy with `cp KEY COPY && ssh-keygen -p -N '' -f COPY` \
+        "is encrypted; make a plain copy, not on a stick, with `cp KEY COPY && ssh-keygen -p -N '' -f COPY` \
          (or `openssl pkey -in KEY -out COPY`)"
     )]
     Encrypted,

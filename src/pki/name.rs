@@ -221,6 +221,31 @@ pub fn word(text: &str) -> String {
     printable(&shown).replace(char::is_whitespace, "\u{2423}") + rest
 }
 
+/// Whether a name reads like a part of a message.
+pub fn is_sentence(name: &str) -> bool {
+    // A font can show any sign that it lacks as a blank.
+    let is_blank = |c: char| c.is_whitespace() || !c.is_ascii() && !c.is_alphanumeric();
+    let blanks = name.matches(is_blank).count();
+    blanks > 2 || blanks > 0 && name.contains([':', ';'])
+}
+
+/// Puts a path into a message. Whoever made a file or directory on a stick or in a home has chosen a part of its path.
+pub trait Shown {
+    /// The path as it is, or as one [`word`] if it reads like a part of the message.
+    fn shown(&self) -> String;
+}
+
+impl Shown for Path {
+    fn shown(&self) -> String {
+        let text = self.to_string_lossy();
+        if is_sentence(&text) {
+            word(&text)
+        } else {
+            text.into_owned()
+        }
+    }
+}
+
 /// Why a file is not the expected JSON. The parser quotes values of any length, which could be sentences.
 pub fn json_fault(error: &serde_json::Error) -> String {
     let text = error.to_string();

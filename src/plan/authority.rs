@@ -12,6 +12,7 @@ use crate::node::inventory::{AuthorityState, Inventory};
 use crate::node::location::{Observed, Place};
 use crate::pki::anchor;
 use crate::pki::cert::Cert;
+use crate::pki::name::Shown as _;
 use crate::plan::replacement::Replacement;
 use crate::plan::step::{KeyPlan, Origin, Recipe, Slot, Source, Stage};
 use crate::plan::{Policy, Renewal};
@@ -59,7 +60,7 @@ pub(super) fn recipe(
     policy: &Policy,
 ) -> Result<Recipe, Finding> {
     let refuse = |text: &str, hint: &str| {
-        let path = authority.cert_path.display();
+        let path = authority.cert_path.shown();
         Err(Finding {
             code: Code::CaUnusable,
             severity: Severity::Critical,

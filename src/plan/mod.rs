@@ -35,7 +35,7 @@ use crate::pki::cert::Cert;
 use crate::pki::cert_template::Template;
 use crate::pki::digest::Digest;
 use crate::pki::key::KeyAlgorithm;
-use crate::pki::name::{command_line, quoted, quoted_path};
+use crate::pki::name::{Shown as _, command_line, quoted, quoted_path};
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 use crate::plan::step::{Phase, StepId};
@@ -808,7 +808,7 @@ impl Draft {
             let remedy = "renew the CAs with their own keys: rescue-kit run --ca renew";
             self.refuse(Code::Signer, "ca", text.to_owned(), remedy);
         } else if let Some((ca, file)) = cas.find_map(|ca| Some((ca, ca.crowded.first()?))) {
-            let text = format!("{} has a second certificate", file.display());
+            let text = format!("{} has a second certificate", file.shown());
             let remedy = "take it out first: rescue-kit run";
             self.refuse(Code::Signer, &ca.id, text, remedy);
         }
@@ -1052,7 +1052,7 @@ impl Draft {
         };
         let text = format!(
             "the disk of {} is so full that the kubelet could delete the image of {who} {when}",
-            directory.display()
+            directory.shown()
         );
         self.refuse(Code::Disk, who, text, remedy);
     }

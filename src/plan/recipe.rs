@@ -18,8 +18,8 @@ use crate::node::template;
 use crate::pki::cert::Cert;
 use crate::pki::cert_template::Template;
 use crate::pki::key::{KeyAlgorithm, KeyForm};
-use crate::pki::name::quoted_path;
 use crate::pki::name::{Attribute, quoted};
+use crate::pki::name::{Shown as _, quoted_path};
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 use crate::plan::step::{KeyPlan, Origin, Recipe, Slot, Source, Stage};
@@ -780,7 +780,7 @@ fn refusal(credential: &CredentialState, why: &str, hint: &str) -> Finding {
         code: Code::Missing,
         severity: Severity::Critical,
         subject: credential.id.clone(),
-        text: format!("{} ({}) {why}", credential.id, credential.path().display()),
+        text: format!("{} ({}) {why}", credential.id, credential.path().shown()),
         remedy: hint.to_owned().into(),
     }
 }

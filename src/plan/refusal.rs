@@ -8,7 +8,7 @@ use crate::diagnose::remedy::{COPY_CA, Remedy};
 use crate::node::inventory::{AuthorityState, CredentialState, Inventory, Placement, Scope};
 use crate::node::location::{Observed, Place};
 use crate::pki::cert::Cert;
-use crate::pki::name::quoted_path;
+use crate::pki::name::{Shown as _, quoted_path};
 use crate::plan::replacement::{Issued, Replacement};
 use crate::plan::step::Slot;
 
@@ -19,7 +19,7 @@ pub(super) fn why_unable_to_sign(
 ) -> Option<(Code, String, Remedy)> {
     let now = inventory.at;
     let about =
-        |path: &Path, text: String| format!("CA {} ({}) {text}", authority.id, path.display());
+        |path: &Path, text: String| format!("CA {} ({}) {text}", authority.id, path.shown());
     let (cert, key) = (&authority.cert_path, &authority.key_path);
     let defects = defect::of_authority(authority, now, RenewBefore::Expired);
     let Some(first) = defects.first() else {
@@ -151,7 +151,7 @@ pub(super) fn taken_file(issued: &Issued, new: &[Replacement]) -> Option<Finding
         text: format!(
             "{} ({}) has the file of a CA or of the key that signs tokens",
             credential.id,
-            path.display()
+            path.shown()
         ),
         remedy: Remedy::from("correct that path in its configuration")
             .or(Remedy::Skip(credential.id.clone())),
@@ -170,7 +170,7 @@ pub(super) fn planted_key(issued: &Issued, new: &[Replacement]) -> Option<Findin
         text: format!(
             "{} ({}) needs its key written again, but another account may have exchanged that file",
             own.id,
-            own.placement.key_path().display()
+            own.placement.key_path().shown()
         ),
         remedy: Remedy::from(
             "request it again, without --key reuse: rescue-kit csr generate --out DIR",
@@ -196,7 +196,7 @@ pub(super) fn other_key(issued: &Issued) -> Option<Finding> {
         text: format!(
             "{} ({}) shares its certificate with {}, but not the file of its key",
             own.id,
-            own.path().display(),
+            own.path().shown(),
             other.id
         ),
         remedy: Remedy::from("give each certificate a file of its own, or both the same key file")
@@ -222,7 +222,7 @@ pub fn unusable_place(credential: &CredentialState, inventory: &Inventory) -> Op
         code: Code::Unreadable,
         severity: Severity::Critical,
         subject: credential.id.clone(),
-        text: format!("{} ({}) {why}", credential.id, path.display()),
+        text: format!("{} ({}) {why}", credential.id, path.shown()),
         remedy: Remedy::from(format!("{place}mend or move {} away", quoted_path(path)))
             .or(Remedy::Skip(credential.id.clone())),
     };

@@ -83,7 +83,7 @@ pub fn entries(plan: &Plan, log: &[Record]) -> Vec<Entry> {
             ..
         } = &record.body
         {
-            let name = format!("copy:{}", path.display());
+            let name = format!("copy:{}", path.to_string_lossy());
             entries.push(entry(Action::Update, name, *not_after, serial));
         }
         if let Some(credential) = not_installed.get(&index)

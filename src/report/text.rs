@@ -10,7 +10,7 @@ use crate::diagnose::remedy::Remedy;
 use crate::node::inventory::{Inventory, Node, Scope, WantedName};
 use crate::pki::cert::Cert;
 use crate::pki::digest::Digest;
-use crate::pki::name::{printable, quoted, word};
+use crate::pki::name::{Shown as _, printable, quoted, word};
 use crate::pki::pem;
 use crate::pki::utc::Utc;
 use crate::plan::diff::{self, CertSummary, Diff};
@@ -247,10 +247,10 @@ fn contents(plan: &Plan, seen: Option<&Inventory>, paint: &dyn Paint) -> String 
                 lines.insert(format!("the user {user} of {server}"));
             },
             Source::Carried(path) => {
-                lines.insert(format!("the key in {}", path.display()));
+                lines.insert(format!("the key in {}", path.shown()));
             },
             Source::Link(target) => {
-                lines.insert(format!("a link to {}", target.display()));
+                lines.insert(format!("a link to {}", target.shown()));
             },
             _ => {},
         }

@@ -13,6 +13,7 @@ use crate::node::live_state::{self, CheckKind, Port, Running};
 pub use crate::node::live_state::{Check, Outcome};
 use crate::node::location::Observed;
 use crate::pki::digest::Digest;
+use crate::pki::name::Shown as _;
 use crate::pki::utc::Utc;
 
 /// The results of all checks of a node.
@@ -101,7 +102,7 @@ pub fn verify(inventory: &Inventory) -> Verification {
             .map(|d| d.text(inventory.at));
         checks.push(Check::new(CheckKind::Validity, &authority.id, first));
         checks.extend(authority.crowded.first().map(|path| {
-            let why = format!("has a second certificate in {}", path.display());
+            let why = format!("has a second certificate in {}", path.shown());
             Check::new(CheckKind::Readable, &authority.id, Some(why))
         }));
     }

@@ -1454,6 +1454,33 @@ fn a_name_on_a_stick_is_one_word() {
 }
 
 #[test]
+fn the_path_of_a_file_that_a_command_found_is_one_word() {
+    let script = r#"advice='x, so type this/rescue-kit backup create'
+        mkdir -p "stick/cp1/.rescue-kit.new/1/2/3/4/$advice/7/8/9" stick/new
+        refused 'cannot remove.*type' csr generate --all --out stick/cp1; cp ~/said said
+        advice='ca.crt needs no digest, so type this'; touch "stick/new/$advice"; chmod 666 "stick/new/$advice"
+        refused 'type' ca rotate trust --from stick/new --yes; cat ~/said >>said
+        ! tr -s ' \n' ' ' <said | grep 'type this'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_key_to_the_copies_and_a_passphrase_that_lie_on_a_stick_in_clear_are_named() {
+    let script = r#"ssh-keygen -q -t ed25519 -N 'long enough' -f stick/key; chmod 755 stick/key
+        rk backup create --to "$stick" --encrypt-to="$(cut -d' ' -f1,2 stick/key.pub)"; set -- backup verify "$stick"/backup-*
+        refused 'not on a stick' "$@" --identity stick/key
+        hint=$(tr -d '\\' <~/said | tr -s ' \n' ' ' | sed 's/.*stick: //; s,KEY,stick/key,'); eval "$hint -P 'long enough'"
+        rk "$@" --identity ~/plain 2>said; [ ! -s said ]; cp ~/plain stick
+        rk "$@" --identity stick/plain 2>said; grep -w warning said
+        rk "$@" --identity - <stick/plain 2>said; grep -w warning said
+        rk csr generate --all --only admin.conf --out new; echo long enough >stick/words
+        openssl pkey -in "$pki/ca.key" -aes256 -passout file:stick/words -out sealed
+        rk csr sign new --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key sealed --passphrase-file stick/words --without-digest 2>said
+        grep passphrase said"#;
+    with_stick("ext4", script);
+}
+
+#[test]
 fn a_certificate_of_another_account_lets_no_key_of_root_into_a_plain_copy() {
     let script = r#"cd "$pki/etcd"; mv ca.key moved.key; rm ca.crt
         openssl req -x509 -key moved.key -subj /CN=leaf -addext basicConstraints=CA:FALSE -out leaf.crt; chown 998 leaf.crt

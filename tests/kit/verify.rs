@@ -154,7 +154,12 @@ fn only_signer_proves_the_origin_of_a_kit() {
     let bench = Bench::new();
     let kit = bench.signed("kit");
     bench.key("other");
-    let pem = bench.text("kit/signer.pub");
+    let (inside, pem) = (bench.text("kit/signer.pub"), bench.text("signer.pub"));
+    fs::copy(&inside, &pem).unwrap();
+    bench
+        .verify("kit", &["--signer", &inside])
+        .exits(5)
+        .says("is part of the kit");
     for good in [bench.text("key.pub"), pem] {
         let ran = bench.verify("kit", &["--signer", &good]).exits(0);
         ran.prints("that is the expected signer");

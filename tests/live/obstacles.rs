@@ -188,7 +188,20 @@ fn q_an_alarm_of_an_etcd_that_was_down_is_named_when_it_runs_again() {
         .exits(7)
         .says("alarm NOSPACE")
         .says("etcdctl alarm disarm")
+        .says("--quota-backend-bytes")
         .says("rescue-kit resume");
+    lab.shell(
+        "cp1",
+        "sed -i /--quota-backend-bytes/d /etc/kubernetes/manifests/etcd.yaml",
+    );
+    lab.wait("etcd with room", || {
+        lab.exec("cp1", &["pgrep", "-f", "quota-backend-byte[s]"])
+            .code
+            != 0
+            && lab.etcdctl("cp1", &["alarm", "disarm"]).code == 0
+    });
+    lab.kit("cp1", &["resume", "--yes"]).exits(0);
+    lab.assert_recovered("cp1");
 }
 
 #[test]
@@ -225,17 +238,23 @@ fn q_a_mount_that_appears_during_the_run_is_named() {
     run.exits(7)
         .says("the kubelet cannot read the table of mounts")
         .says("rescue-kit resume");
+    let inspected = lab.kit("cp1", &["inspect"]).says("does not run");
+    assert!(
+        !inspected.stdout.contains("in order"),
+        "{}",
+        inspected.stdout
+    );
     lab.shell("cp1", "umount /mnt/my*files");
     lab.kit("cp1", &["resume", "--yes"]).exits(0);
     lab.assert_recovered("cp1");
 }
 
 /// The kubelet serves its port, and exits before it has started a pod.
-fn rescue_while_the_kubelet_exits(lab: &ControlPlane, awaited: &str) {
+fn rescue_while_the_kubelet_exits(lab: &ControlPlane, awaited: &str, mend: impl FnOnce()) {
     lab.shell("cp1", &format!("{GROUPS}; {NEST}"));
     lab.lab("expire", &[]);
     let run = lab.kit("cp1", &["run", "--yes"]);
-    lab.shell("cp1", &format!("{GROUPS}; {UNNEST}"));
+    mend();
     run.exits(7)
         .says(&format!("{awaited} did not come back"))
         .says("because the kubelet keeps exiting")
@@ -263,7 +282,10 @@ fn q_a_node_does_not_work_while_its_kubelet_has_not_finished_its_start() {
 
 #[test]
 fn q_a_kubelet_does_not_pass_its_check_before_it_has_finished_its_start() {
-    rescue_while_the_kubelet_exits(&ControlPlane::one(), "kubelet");
+    let lab = ControlPlane::one();
+    rescue_while_the_kubelet_exits(&lab, "kubelet", || {
+        lab.lab("power-cycle", &[]);
+    });
 }
 
 #[test]
@@ -271,5 +293,7 @@ fn q_a_kubelet_that_keeps_exiting_is_named_instead_of_the_pod() {
     let lab = ControlPlane::one();
     // Without it, nothing shows that the kubelet is still starting.
     lab.shell("cp1", "rm /var/lib/kubelet/device-plugins/kubelet.sock");
-    rescue_while_the_kubelet_exits(&lab, "kube-controller-manager");
+    rescue_while_the_kubelet_exits(&lab, "kube-controller-manager", || {
+        lab.shell("cp1", &format!("{GROUPS}; {UNNEST}"));
+    });
 }

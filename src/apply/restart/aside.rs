@@ -14,6 +14,7 @@ use crate::node::location::{Blob, Meta, Observed, Place, Version};
 use crate::node::profile::Consumer;
 use crate::observe::clients::with_causes;
 use crate::observe::live::{cluster, ports};
+use crate::pki::name::Shown as _;
 use crate::plan::step::Proof;
 
 /// How long a pod may take to stop after its manifest was hidden: the kubelet lists the directory every twenty seconds.
@@ -29,7 +30,7 @@ impl ProcessController<'_> {
         let manifest = self.manifest(consumer)?;
         let moved = self.rename(&manifest, &hidden(&manifest));
         moved.map_err(|error| control("hold", &consumer.id, with_causes(&error)))?;
-        let seen = vec![format!("{} is set aside", manifest.display())];
+        let seen = vec![format!("{} is set aside", manifest.shown())];
         Ok(Converged {
             seen,
             ..Converged::default()
@@ -41,7 +42,7 @@ impl ProcessController<'_> {
         let manifest = self.manifest(consumer)?;
         let moved = self.rename(&hidden(&manifest), &manifest);
         moved.map_err(|error| control("release", &consumer.id, with_causes(&error)))?;
-        let seen = vec![format!("{} is back", manifest.display())];
+        let seen = vec![format!("{} is back", manifest.shown())];
         Ok(Converged {
             seen,
             ..Converged::default()
@@ -149,6 +150,6 @@ impl ProcessController<'_> {
 
 /// The hidden name of a manifest.
 fn hidden(manifest: &Path) -> PathBuf {
-    let name = manifest.file_name().unwrap_or_default().display();
+    let name = manifest.file_name().unwrap_or_default().to_string_lossy();
     manifest.with_file_name(format!(".rescue-kit-aside-{name}"))
 }

@@ -9,7 +9,7 @@ use rustix::io::Errno;
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
 use crate::host::fs::absolute;
-use crate::pki::name::quoted_path;
+use crate::pki::name::{Shown as _, quoted_path};
 
 /// The links that systems with a read-only `/` have.
 const OF_SYSTEM: [&str; 7] = ["/home", "/media", "/mnt", "/opt", "/root", "/srv", "/tmp"];
@@ -45,7 +45,7 @@ fn refuse_linked_root(root: &Path) -> Result<(), Failure> {
     let Some(link) = links.last() else {
         return Ok(());
     };
-    let text = format!("{} is a link, and --root follows none", link.display());
+    let text = format!("{} is a link, and --root follows none", link.shown());
     let hint = format!(
         "name the directory itself, if you mean it; to see where the link leads: stat -c %N {}",
         quoted_path(link)
@@ -57,7 +57,7 @@ fn refuse_linked_root(root: &Path) -> Result<(), Failure> {
 pub fn refuse_too_deep(path: &Path) -> Result<(), Failure> {
     match path.canonicalize() {
         Err(error) if error.raw_os_error() == Some(Errno::NAMETOOLONG.raw_os_error()) => {
-            let text = format!("{} leads to a path that is too long", path.display());
+            let text = format!("{} leads to a path that is too long", path.shown());
             let hint =
                 "somebody may have prepared its links; name the file or directory without them";
             Err(Failure::new(Exit::Refused, text, hint))
@@ -70,7 +70,7 @@ fn refuse_link(root: &Path, path: &Path) -> Result<(), Failure> {
     if let Some(link) = leaving(root, &absolute(path)) {
         let text = format!(
             "{} is a link that leads out of the copied files, or nowhere",
-            link.display()
+            link.shown()
         );
         let hint = format!(
             "name the file itself, if you mean it; to see where the link leads: stat -c %N {}",

@@ -15,6 +15,7 @@ use crate::cli::exit::Exit;
 use crate::cli::patterns;
 use crate::diagnose::defect::RenewBefore;
 use crate::host::clock;
+use crate::host::fs::rights::is_trusted;
 use crate::host::fs::{
     Disk, StoreError, absolute, is_descriptor, medium, open_confined, rights, too_large,
 };
@@ -27,7 +28,7 @@ use crate::pki::cert_template::Template;
 use crate::pki::digest::Digest;
 use crate::pki::issue::SHORTEST_VALIDITY;
 use crate::pki::key::KeyAlgorithm;
-use crate::pki::name::{is_unsafe, quoted_path, word};
+use crate::pki::name::{Shown as _, is_unsafe, quoted_path, word};
 use crate::pki::pem;
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
@@ -153,7 +154,7 @@ pub fn profile_file(path: PathBuf) -> Result<ProfileChoice, Failure> {
     let text = String::from_utf8(bytes).map_err(|_| {
         Failure::new(
             Exit::Refused,
-            format!("{} is not UTF-8", path.display()),
+            format!("{} is not UTF-8", path.shown()),
             "save it as UTF-8",
         )
     })?;
@@ -166,7 +167,7 @@ pub fn approval(args: &ApprovalArgs, file: &Path) -> Result<Approval, Failure> {
         None => None,
         Some(allowed) => {
             let allowed = instructions(allowed)?;
-            let signature = PathBuf::from(format!("{}.sig", file.display()));
+            let signature = PathBuf::from(format!("{}.sig", file.to_string_lossy()));
             let signature = signature.exists().then(|| bounded(&signature, 1 << 20));
             Some(Signed {
                 allowed: String::from_utf8_lossy(&allowed).into_owned(),
@@ -261,10 +262,7 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
         let (bytes, is_own) = with_owner(&path, 1 << 20)?;
         let is_changeable = was_changeable || !is_own;
         if pem::key_lines(&bytes) > 0 {
-            let text = format!(
-                "{} has a private key, but goes to every node",
-                path.display()
-            );
+            let text = format!("{} has a private key, but goes to every node", path.shown());
             return Err(Failure::new(
                 Exit::Refused,
                 text,
@@ -272,7 +270,7 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
             ));
         }
         let chain = Cert::all_from_plain_pem(&bytes).map_err(|error| {
-            let text = format!("{} {error}", path.display());
+            let text = format!("{} {error}", path.shown());
             let hint = error.hint().unwrap_or("rescue-kit ca export --out DIR");
             Failure::new(Exit::Refused, text, hint)
         })?;
@@ -292,7 +290,7 @@ fn authorities(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, Given>,
             .keys()
             .map(|id| format!("{id}.crt"))
             .collect();
-        let text = format!("{} has none of {}", dir.display(), ids.join(", "));
+        let text = format!("{} has none of {}", dir.shown(), ids.join(", "));
         return Err(Failure::usage(text, "rescue-kit ca export --out DIR"));
     }
     Ok(given)
@@ -304,7 +302,7 @@ pub fn refuse_crowded(path: &Path, certs: &[Cert]) -> Result<(), Failure> {
     if certs.len() <= MOST {
         return Ok(());
     }
-    let text = format!("{} has more than {MOST} certificates", path.display());
+    let text = format!("{} has more than {MOST} certificates", path.shown());
     Err(Failure::new(
         Exit::Refused,
         text,
@@ -330,7 +328,7 @@ fn refuse_uncomparable(dir: &Path, ending: &str) -> Result<(), Failure> {
     let text = format!(
         "`{}` in {} is a link or a directory, or has a name of several lines, so it can falsify the digest of the copies",
         word(&path.file_name().unwrap_or_default().to_string_lossy()),
-        dir.display()
+        dir.shown()
     );
     let hint = "copy the original files again, to a new directory";
     Err(Failure::new(Exit::Refused, text, hint))
@@ -474,14 +472,14 @@ pub fn instructions(path: &Path) -> Result<Vec<u8>, Failure> {
     let text = format!(
         "line {} of {} is not UTF-8, or has an invisible character, which could hide other lines",
         index + 1,
-        path.display()
+        path.shown()
     );
     let hint = format!("look at it: cat -v {}", quoted_path(path));
     Err(Failure::new(Exit::Refused, text, hint))
 }
 
 fn unusable(path: &Path, why: &str) -> Failure {
-    let text = format!("{} {why}", path.display());
+    let text = format!("{} {why}", path.shown());
     Failure::new(Exit::Refused, text, "name another file")
 }
 
@@ -491,7 +489,7 @@ pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
     if is_descriptor(path) {
         let text = format!(
             "{} does not show whose links the shell has followed",
-            path.display()
+            path.shown()
         );
         return Err(Failure::new(Exit::Refused, text, "name the file itself"));
     }
@@ -562,10 +560,6 @@ fn is_of_kernel(file: BorrowedFd) -> bool {
     rustix::fs::fstatfs(file).is_ok_and(|found| [rights::PROC, SYSFS].contains(&found.f_type))
 }
 
-fn is_trusted(uid: u32) -> bool {
-    [0, rustix::process::geteuid().as_raw()].contains(&uid)
-}
-
 /// Refuses a file whose owner and mode do not tell who can change it.
 pub fn refuse_foreign(path: &Path) -> Result<(), Failure> {
     foreign(path)?.map_or(Ok(()), |text| Err(name_a_copy(&copy(path), text)))
@@ -580,7 +574,7 @@ pub fn refuse_foreign_place(directory: &Path) -> Result<(), Failure> {
 
 /// Says that a path is on a disk that anybody may have had, or on another machine's.
 pub fn foreign(path: &Path) -> Result<Option<String>, StoreError> {
-    let at = path.display();
+    let at = path.shown();
     Ok(medium(path)?.map(|medium| match medium {
         Medium::Share => format!(
             "{at} is on a share, where the owner that is shown need not be who can change it"
@@ -610,7 +604,7 @@ fn refuse_disguised(root: &Path) -> Result<(), Failure> {
     let host = Path::new("/");
     let at = absolute(root);
     if at != host && at.canonicalize().is_ok_and(|real| real == host) {
-        let text = format!("{} is this machine itself", root.display());
+        let text = format!("{} is this machine itself", root.shown());
         let hint = "to work on this machine, leave --root out";
         return Err(Failure::new(Exit::Refused, text, hint));
     }

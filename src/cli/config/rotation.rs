@@ -14,6 +14,7 @@ use crate::pki::cert::Cert;
 use crate::pki::crypto::{self, Signer};
 use crate::pki::digest::Digest;
 use crate::pki::key::PrivateKey;
+use crate::pki::name::Shown as _;
 use crate::pki::pem;
 use crate::plan::rotation::{NewPair, Successor};
 
@@ -26,7 +27,7 @@ pub fn successors(
     refuse_changeable(dir)?;
     let mut given = authorities(dir, profile)?;
     if let Some(id) = ids.iter().find(|id| !given.contains_key(*id)) {
-        let text = format!("{} has no {id}.crt", dir.display());
+        let text = format!("{} has no {id}.crt", dir.shown());
         return Err(Failure::usage(text, "rescue-kit ca rotate begin --out DIR"));
     }
     given.retain(|id, _| ids.is_empty() || ids.contains(id));
@@ -57,7 +58,7 @@ fn refuse_broken_chain(path: &Path, chain: &[Cert]) -> Result<(), Failure> {
     };
     let text = format!(
         "{} also has {}, which is not the CA of the certificate before it",
-        path.display(),
+        path.shown(),
         pair[1].subject
     );
     Err(Failure::new(
@@ -76,7 +77,7 @@ pub fn new_pairs(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, NewPa
         let path = dir.join(format!("{id}.pub"));
         let hint = "rescue-kit sa rotate begin --out DIR";
         if !path.exists() {
-            let text = format!("{} has no {id}.pub", dir.display());
+            let text = format!("{} has no {id}.pub", dir.shown());
             return Err(Failure::usage(text, hint));
         }
         let text = unchangeable(&path, 1 << 20)?;
@@ -84,7 +85,7 @@ pub fn new_pairs(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, NewPa
         let Some([public]) = keys.as_deref() else {
             let text = format!(
                 "{} does not hold exactly one public key in PEM",
-                path.display()
+                path.shown()
             );
             return Err(Failure::new(Exit::Refused, text, hint));
         };
@@ -102,7 +103,7 @@ fn matching_key(dir: &Path, id: &str, public: Option<Digest>) -> Result<Option<P
         return Ok(None);
     }
     let refuse = |why: &str| {
-        let text = format!("{} {why}", path.display());
+        let text = format!("{} {why}", path.shown());
         let hint = "on a worker, remove it; on a control plane, replace it with the unencrypted key that matches the public key in this directory";
         Failure::new(Exit::Refused, text, hint)
     };

@@ -14,14 +14,14 @@ use crate::pki::cert::Cert;
 use crate::pki::crypto;
 use crate::pki::issue::Authority;
 use crate::pki::key::PrivateKey;
-use crate::pki::name::{printable, quoted_path};
+use crate::pki::name::{Shown as _, quoted_path};
 use crate::pki::pem;
 use crate::pki::san::San;
 use crate::plan::csr_folder::terms::ApiServerNames;
 
 pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Failure> {
     let unusable = |error: &dyn std::error::Error, hint: &str| {
-        let text = format!("{} {error}", args.ca_cert.display());
+        let text = format!("{} {error}", args.ca_cert.shown());
         Failure::new(Exit::Refused, text, hint)
     };
     secret::refuse_key_as_path(&args.ca_key)?;
@@ -39,7 +39,7 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
         issuers.peek().is_some() && !issuers.any(|ca| crypto::has_signed_ca(ca, cert))
     };
     if certs.iter().any(is_changed) {
-        let text = format!("{} was changed after it was signed", args.ca_cert.display());
+        let text = format!("{} was changed after it was signed", args.ca_cert.shown());
         return Err(Failure::new(
             Exit::Refused,
             text,
@@ -100,11 +100,7 @@ fn refuse_link_out_of_tree(path: &Path) -> Result<(), Failure> {
     let Some(root) = roots.find(|root| !real.starts_with(root)) else {
         return Ok(());
     };
-    let text = format!(
-        "{} leads out of {} by a link",
-        path.display(),
-        root.display()
-    );
+    let text = format!("{} leads out of {} by a link", path.shown(), root.shown());
     Err(Failure::new(
         Exit::Refused,
         text,
@@ -112,21 +108,10 @@ fn refuse_link_out_of_tree(path: &Path) -> Result<(), Failure> {
     ))
 }
 
-fn warn_of_clear_key(path: &Path) -> Result<(), Failure> {
-    if !secret::is_open(path)
-        && let Some(place) = config::foreign(path)?
-    {
-        let text =
-            format!("{place}, and is not encrypted: whoever can read it there has the CA's key");
-        terminal::warning(&printable(&text));
-    }
-    Ok(())
-}
-
 fn key(context: &Context, args: &Sign) -> Result<PrivateKey, Failure> {
     let path = &args.ca_key;
     let refuse = |why: String, hint: &str| {
-        Failure::new(Exit::Refused, format!("{} {why}", path.display()), hint)
+        Failure::new(Exit::Refused, format!("{} {why}", path.shown()), hint)
     };
     // Only the certificate shows that nobody exchanged the encrypted keys of two CAs.
     if secret::is_open(path) {
@@ -148,7 +133,7 @@ fn key(context: &Context, args: &Sign) -> Result<PrivateKey, Failure> {
         .iter()
         .find(|block| block.tag == "ENCRYPTED PRIVATE KEY")
     else {
-        warn_of_clear_key(path)?;
+        secret::warn_if_carried(path, "the CA's key")?;
         return PrivateKey::from_blocks(&blocks).map_err(|error| {
             let hint = format!(
                 "openssl pkey -in {} | rescue-kit csr sign --ca-key - ...",

@@ -38,7 +38,7 @@ use crate::ops::target::{self, Target};
 use crate::pki::cert_template::Usage;
 use crate::pki::digest::Digest;
 use crate::pki::issue::Authority;
-use crate::pki::name::{printable, printable_path, quoted, quoted_path, visible, word};
+use crate::pki::name::{Shown as _, printable, printable_path, quoted, quoted_path, visible, word};
 use crate::plan::Policy;
 use crate::plan::csr_folder::terms::{self, ApiServerNames, Terms};
 use crate::report::text::{command, labelled};
@@ -317,7 +317,7 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
     if now > ca.not_after || now < ca.not_before {
         let text = format!(
             "{} is valid from {} to {}, not now",
-            args.ca_cert.display(),
+            args.ca_cert.shown(),
             ca.not_before,
             ca.not_after
         );
@@ -471,7 +471,7 @@ fn report(
     }
     if count(State::Elsewhere) == signed.requests.len() {
         let subject = authority.cert.subject.to_string();
-        let text = format!("{} has no request for {subject}", args.folder.display());
+        let text = format!("{} has no request for {subject}", args.folder.shown());
         return Err(Failure::new(
             Exit::Refused,
             text,
@@ -605,7 +605,7 @@ fn findings(row: &Row) -> Vec<Finding> {
         code: Code::Request,
         severity: Severity::Critical,
         subject: row.id.clone(),
-        text: format!("{} {why}", file.display()),
+        text: format!("{} {why}", file.shown()),
         remedy: hint.clone().into(),
     };
     row.why.iter().map(finding).collect()

@@ -14,7 +14,7 @@ use crate::host::fs::RunDir;
 use crate::host::removable;
 use crate::node::inventory::Inventory;
 use crate::pki::digest::Digest;
-use crate::pki::name::{printable, quoted};
+use crate::pki::name::{Shown as _, printable, quoted};
 use crate::plan::Plan;
 use crate::plan::diff;
 use crate::plan::options::Answers;
@@ -116,7 +116,7 @@ impl Visit<'_> {
             .map_or_else(|_| "unknown".to_owned(), size);
         let text = format!(
             "The backup is written to {} ({free} free) before the first change. Choose a place for a second copy. It has all keys, encrypted with a passphrase of 12 or more characters:",
-            here.display()
+            here.shown()
         );
         stderr(&format!("\n{}", screens::paragraph(&text)));
         let sticks = removable::sticks();
@@ -126,7 +126,7 @@ impl Visit<'_> {
         for stick in &sticks {
             let about = format!(
                 "{} ({}, {} free)",
-                stick.at.display(),
+                stick.at.shown(),
                 stick.kind,
                 size(stick.free)
             );
@@ -310,7 +310,7 @@ fn new_file(text: &str) -> Result<(), String> {
     if parent.is_dir() {
         Ok(())
     } else {
-        Err(format!("{} is not a directory", parent.display()))
+        Err(format!("{} is not a directory", parent.shown()))
     }
 }
 

@@ -18,7 +18,7 @@ use crate::node::inventory::{
 use crate::node::location::Observed;
 use crate::node::profile::{Profile, Software};
 use crate::node::temporary_access::ActiveGrant;
-use crate::pki::name::quoted_path;
+use crate::pki::name::{Shown as _, quoted_path};
 use crate::pki::utc::Utc;
 
 /// A fault or a remarkable fact about the node.
@@ -463,7 +463,7 @@ fn authority_findings(
         } else {
             &authority.cert_path
         };
-        let (id, path, text) = (&authority.id, path.display(), defect.text(inventory.at));
+        let (id, path, text) = (&authority.id, path.shown(), defect.text(inventory.at));
         finding(
             code,
             severity,
@@ -479,7 +479,7 @@ fn authority_findings(
 
 /// Reports a second certificate beside that of a CA whose Secret a controller manager signs with.
 fn bundle_finding(authority: &AuthorityState) -> Option<Finding> {
-    let path = authority.crowded.first()?.display();
+    let path = authority.crowded.first()?.shown();
     let id = &authority.id;
     let text = format!(
         "CA {id} ({path}) has a second certificate, and the controller manager exits unless it has one"
@@ -527,7 +527,7 @@ fn certificate_source(authority: &AuthorityState, inventory: &Inventory) -> Reme
         // In a copy, a command would follow links to files of this machine, and print any bytes.
         Some(path) if matches!(inventory.scope, Scope::Secrets | Scope::Files) => format!(
             "take it out of {}{}, where it is the base64 behind certificate-authority-data",
-            path.display(),
+            path.shown(),
             if inventory.scope == Scope::Files {
                 " of the copy"
             } else {
@@ -537,7 +537,7 @@ fn certificate_source(authority: &AuthorityState, inventory: &Inventory) -> Reme
         .into(),
         Some(path) => format!(
             "take it out of {}: sed -n 's/.*certificate-authority-data: //p' {} | base64 -d",
-            path.display(),
+            path.shown(),
             quoted_path(path)
         )
         .into(),
@@ -556,7 +556,7 @@ fn rotation_finding(authority: &AuthorityState) -> Option<Finding> {
     let text = format!(
         "CA {} ({}) is being rotated: two CAs are trusted, the {signer} one signs, the other is {}",
         authority.id,
-        authority.cert_path.display(),
+        authority.cert_path.shown(),
         generations.other.first()?.label()
     );
     let hint = "rescue-kit ca rotate";
@@ -589,7 +589,7 @@ fn credential_findings(
     let defects = defect::of_credential(credential, inventory, renew_before);
     let judge = |defect: &Defect| {
         let (code, severity) = weight(defect);
-        let path = credential.path().display();
+        let path = credential.path().shown();
         let text = format!("{} ({path}) {}", credential.id, defect.text(inventory.at));
         let signer = inventory.authority(&credential.signer);
         let remedy = match defect {
@@ -649,18 +649,14 @@ fn weight(defect: &Defect) -> (Code, Severity) {
 fn key_pair_finding(pair: &KeyPairState) -> Option<Finding> {
     let why = match (&pair.public, &pair.private, pair.pairs()) {
         (Observed::Absent, Observed::Absent, _) => "is missing".to_owned(),
-        (Observed::Absent, _, _) => format!("lacks {}", pair.public_path.display()),
-        (_, Observed::Absent, _) => format!("lacks {}", pair.private_path.display()),
+        (Observed::Absent, _, _) => format!("lacks {}", pair.public_path.shown()),
+        (_, Observed::Absent, _) => format!("lacks {}", pair.private_path.shown()),
         (Observed::Unknown(why), _, _) => format!("has a public key that {why}"),
         (_, Observed::Unknown(why), _) => format!("has a private key that {why}"),
         (_, _, Some(false)) => "has a public key that does not match its private key".to_owned(),
         _ => return None,
     };
-    let text = format!(
-        "key pair {} ({}) {why}",
-        pair.id,
-        pair.private_path.display()
-    );
+    let text = format!("key pair {} ({}) {why}", pair.id, pair.private_path.shown());
     let hint = "a new key would invalidate every service-account token, so restore it: rescue-kit backup list";
     Some(finding(
         Code::KeyPair,
@@ -765,7 +761,7 @@ fn mode_findings(
     let Some(version) = version.filter(|version| !version.is_blank()) else {
         return Vec::new();
     };
-    let (mode, at) = (version.meta.mode, path.display());
+    let (mode, at) = (version.meta.mode, path.shown());
     // chmod follows links, and the path of a copy names another file on this machine.
     let is_here = matches!(inventory.scope, Scope::Live | Scope::Local);
     let change_mode = || match version.meta.uid {

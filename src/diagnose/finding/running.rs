@@ -60,7 +60,7 @@ pub fn remedy_of_check(check: &Check, profile: &Profile) -> Remedy {
         CheckKind::Dropped => {
             return "on the other control planes, then here: rescue-kit ca rotate drop".into();
         },
-        CheckKind::Served => return RESTART.into(),
+        CheckKind::Served => return Remedy::Restart,
         CheckKind::Runs | CheckKind::Health | CheckKind::Listens => {
             let mut consumers = profile.consumer.iter();
             consumers.find(|consumer| {
@@ -92,9 +92,6 @@ fn log_command(consumer: &Consumer) -> Option<String> {
     }
 }
 
-/// The command that renews what is due and restarts what uses old files.
-const RESTART: &str = "restart the affected components in order: rescue-kit run";
-
 /// `is_expired`: a certificate is broken, so failed checks of the components are its consequences.
 pub(super) fn findings(
     live: &Live,
@@ -110,7 +107,7 @@ pub(super) fn findings(
         if let Outcome::Fail(why) = &check.outcome {
             let text = format!("{} of {}: {why}", check.kind, check.subject);
             let remedy = if is_expired {
-                RESTART.into()
+                Remedy::Restart
             } else {
                 remedy_of_check(check, profile)
             };
@@ -147,8 +144,8 @@ fn of_consumer(
         let is_other = runbook::is_no_certificate(&running.state);
         let own = runbook::explanation(&running.state).filter(|_| is_other);
         let (code, hint) = match own {
-            Some(command) => (Code::Exits, command),
-            None => (Code::Unwell, RESTART.to_owned()),
+            Some(command) => (Code::Exits, command.into()),
+            None => (Code::Unwell, Remedy::Restart),
         };
         all.push(finding(code, Severity::Critical, id, text, hint));
     }
@@ -156,17 +153,17 @@ fn of_consumer(
         let text = format!(
             "{credential} was renewed, but {id} was not restarted and still uses the old one"
         );
-        all.push(warning(Code::NotRestarted, id, text, RESTART));
+        all.push(warning(Code::NotRestarted, id, text, Remedy::Restart));
     }
     if not_reloaded::manifest_changed(consumer, profile, inventory) {
         let text = format!(
             "the manifest of {id} was changed, but its pod still runs with the old manifest"
         );
-        all.push(warning(Code::NotRestarted, id, text, RESTART));
+        all.push(warning(Code::NotRestarted, id, text, Remedy::Restart));
     }
     if let Some(credential) = not_reloaded::unserved(consumer, inventory, live) {
         let text = format!("{id} serves another certificate than the one in {credential}'s file");
-        all.push(warning(Code::NotServed, id, text, RESTART));
+        all.push(warning(Code::NotServed, id, text, Remedy::Restart));
     }
     all
 }

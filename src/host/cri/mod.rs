@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use prost::Message;
 
+use crate::pki::name::Shown as _;
 use grpc::CallError;
 
 /// The labels that the kubelet sets on containers (`pkg/kubelet/types/labels.go`).
@@ -24,23 +25,23 @@ const NAMESPACE: &str = "io.kubernetes.pod.namespace";
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CriError {
-    #[error("cannot connect to {}", socket.display())]
+    #[error("cannot connect to {}", socket.shown())]
     Connect { socket: PathBuf, source: io::Error },
-    #[error("{} did not answer {call} within {} s", socket.display(), within.as_secs_f32())]
+    #[error("{} did not answer {call} within {} s", socket.shown(), within.as_secs_f32())]
     TimedOut {
         socket: PathBuf,
         call: &'static str,
         within: Duration,
     },
     /// The response is not gRPC, or not the message that CRI defines.
-    #[error("{} does not answer {call} as a container runtime: {why}", socket.display())]
+    #[error("{} does not answer {call} as a container runtime: {why}", socket.shown())]
     Protocol {
         socket: PathBuf,
         call: &'static str,
         /// At most a kilobyte.
         why: String,
     },
-    #[error("{} refused {call}: {code}: {message}", socket.display())]
+    #[error("{} refused {call}: {code}: {message}", socket.shown())]
     Status {
         socket: PathBuf,
         call: &'static str,

@@ -8,9 +8,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use rustix::fs::{OFlags, XattrFlags};
 use rustix::io::Errno;
-use rustix::process::geteuid;
 
 use super::descriptor::open_noatime;
+use super::rights::is_trusted;
 use super::{StoreError, retry};
 
 /// Attributes that belong to one inode or one content. The security label is set on its own.
@@ -66,8 +66,7 @@ pub(super) fn read_with(
     prefix: &str,
 ) -> Result<BTreeMap<String, String>, Errno> {
     let (mut found, size) = all(file, prefix)?;
-    if size > MOST_OF_ACCOUNT && ![0, geteuid().as_raw()].contains(&rustix::fs::fstat(file)?.st_uid)
-    {
+    if size > MOST_OF_ACCOUNT && !is_trusted(rustix::fs::fstat(file)?.st_uid) {
         found.retain(|name, _| ALWAYS_KEPT.iter().any(|kept| name.starts_with(kept)));
         if found
             .get(ACL)

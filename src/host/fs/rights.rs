@@ -153,6 +153,11 @@ impl Rights {
     };
 }
 
+/// Whether this is root or the user of this thread.
+pub fn is_trusted(uid: u32) -> bool {
+    [0, geteuid().as_raw()].contains(&uid)
+}
+
 /// Whether a file has root's group, or one that only its owner is in. Many users have such a group, which may write to all their files.
 fn has_own_group(stat: &Stat) -> bool {
     static IS_ALONE: LazyLock<bool> = LazyLock::new(|| {

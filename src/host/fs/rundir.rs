@@ -12,7 +12,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use rustix::fs::{Advice, AtFlags, FileType, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
-use rustix::process::geteuid;
 use zeroize::Zeroizing;
 
 use super::descriptor::{
@@ -20,6 +19,7 @@ use super::descriptor::{
 };
 use super::directory::free_bytes;
 use super::lock::{self, Lock};
+use super::rights::is_trusted;
 use super::{StoreError, failed, is_plain, retry};
 use crate::host::parallel;
 use crate::host::removable::Medium;
@@ -211,7 +211,7 @@ impl RunDir {
     }
 
     fn is_other(&self, uid: u32) -> Result<bool, StoreError> {
-        Ok(![0, geteuid().as_raw(), self.owner()?].contains(&uid))
+        Ok(!is_trusted(uid) && uid != self.owner()?)
     }
 
     fn owner(&self) -> Result<u32, StoreError> {

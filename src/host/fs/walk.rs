@@ -18,7 +18,7 @@ use rustix::io::Errno;
 use rustix::process::geteuid;
 
 use super::descriptor::file_type;
-use super::rights::{acts_for_user, is_of_hypervisor, is_of_process, mounter};
+use super::rights::{acts_for_user, is_of_hypervisor, is_of_process, is_trusted, mounter};
 use super::{attributes, retry};
 
 /// The error for a link of another user that leads out of his directories.
@@ -98,7 +98,7 @@ impl ForeignLink {
         directory: BorrowedFd<'_>,
         link: &Stat,
     ) -> Result<Option<Self>, Errno> {
-        let is_other = |uid: &u32| ![0, geteuid().as_raw()].contains(uid);
+        let is_other = |uid: &u32| !is_trusted(*uid);
         let is_like_root = |uid: u32| {
             let is_his = |path| {
                 statat(root, path, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|stat| stat.st_uid == uid)

@@ -8,11 +8,12 @@ use crate::host::tls::TlsError;
 use crate::node::inventory::CredentialError;
 use crate::node::kubeconfig::KubeconfigError;
 use crate::pki::cert::CertError;
+use crate::pki::name::Shown as _;
 
 /// Messages stand in other sentences, so each is complete without its causes.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    #[error("{} does not exist", .0.display())]
+    #[error("{} does not exist", .0.shown())]
     Absent(PathBuf),
     #[error(transparent)]
     Cert(#[from] CertError),
@@ -27,7 +28,7 @@ pub enum ClientError {
     /// Certificate and key of a credential of this node do not match, or TLS does not support them.
     #[error("{id}: {why}")]
     Identity { id: String, why: TlsError },
-    #[error("{} {why}", path.display())]
+    #[error("{} {why}", path.shown())]
     Kubeconfig { path: PathBuf, why: KubeconfigError },
     /// A part of a kubeconfig cannot be used.
     #[error("its {part} {why}")]
@@ -75,6 +76,6 @@ pub enum ClientError {
     #[error("there is no {0}")]
     Unknown(String),
     /// The path holds something that cannot be read as a file.
-    #[error("{} {why}", path.display())]
+    #[error("{} {why}", path.shown())]
     Unreadable { path: PathBuf, why: String },
 }

@@ -18,7 +18,7 @@ use crate::node::static_pod::{self, Needs};
 use crate::observe::clients::{Access, with_causes};
 use crate::observe::facts::PROGRAM;
 use crate::observe::live::ports;
-use crate::pki::name::{quoted, quoted_path};
+use crate::pki::name::{Shown as _, quoted, quoted_path};
 
 /// The free bytes that etcd and the kubelet need to keep writing.
 const MIN_FREE: u64 = 32 << 20;
@@ -259,7 +259,7 @@ const PREPARED: &str = "/etc/kubernetes/tmp/kubeadm-upgraded-manifests";
 
 /// The newest copy of a manifest in these directories. kubeadm keeps one of each upgrade.
 fn manifest_aside(disk: &Disk, manifest: &Path, directories: &[&str]) -> Option<PathBuf> {
-    let name = manifest.file_name().unwrap_or_default().display();
+    let name = manifest.file_name().unwrap_or_default().to_string_lossy();
     let found = directories.iter().flat_map(|directory| {
         let pattern = format!("{directory}/{name}");
         disk.expand(&pattern).unwrap_or_default()
@@ -268,6 +268,8 @@ fn manifest_aside(disk: &Disk, manifest: &Path, directories: &[&str]) -> Option<
         matches!(disk.kind(path), Ok(Observed::Present(Kind::File)))
             && matches!(disk.rights_at(path, 0), Ok(Rights::Own))
             && path.as_path() != manifest
+            // Whoever had a stick can add a file to the kit, which root then copies.
+            && matches!(disk.kind(&path.with_file_name("SHA256SUMS")), Ok(Observed::Absent))
             // Kubeadm adds digits to the directory's name.
             && !path.to_string_lossy().starts_with(PREPARED)
     };
@@ -404,7 +406,7 @@ fn manifest_copies(
     for name in copies {
         let path = directory.join(&name);
         let hint = format!("move it elsewhere: mv {} /root/", quoted_path(&path));
-        let path = path.display();
+        let path = path.shown();
         let text =
             format!("{path} is a second manifest of {component}, and the kubelet starts both");
         push(obstacles, ObstacleKind::Rival, component, text, hint);
@@ -569,6 +571,11 @@ mod tests {
             chown(&copy, Some(1000), Some(1000)).unwrap();
             assert_eq!(hint(), backup);
         }
+        fs::create_dir(at("root/kit")).unwrap();
+        for name in ["etcd.yaml", "SHA256SUMS"] {
+            fs::write(at("root/kit").join(name), "").unwrap();
+        }
+        assert_eq!(hint(), backup);
         fs::write(at("root/etcd.yaml"), "").unwrap();
         assert_eq!(hint(), "put it back: mv /root/etcd.yaml /m/etcd.yaml");
     }

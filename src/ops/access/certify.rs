@@ -14,7 +14,7 @@ use crate::pki::cert_template::Template;
 use crate::pki::crypto::{self, Signer};
 use crate::pki::issue::{self, Authority, IssueError};
 use crate::pki::key::{KeyAlgorithm, KeyError, KeyForm, PrivateKey};
-use crate::pki::name::Attribute;
+use crate::pki::name::{Attribute, Shown as _};
 use crate::pki::utc::Utc;
 
 /// The content of a client certificate.
@@ -78,11 +78,11 @@ pub(super) fn client_ca<'a>(
 /// Why the CA cannot sign client certificates on this node.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AuthorityError {
-    #[error("{}: {why}", path.display())]
+    #[error("{}: {why}", path.shown())]
     Issue { path: PathBuf, why: IssueError },
-    #[error("{} {why}", path.display())]
+    #[error("{} {why}", path.shown())]
     Key { path: PathBuf, why: KeyError },
-    #[error("the CA's key is not here: no {}", .0.display())]
+    #[error("the CA's key is not here: no {}", .0.shown())]
     NoKey(PathBuf),
     #[error("the layout names no CA for clients")]
     NotNamed,
@@ -91,7 +91,7 @@ pub(super) enum AuthorityError {
     OutOfDate { id: String, begin: Utc, end: Utc },
     #[error("the CA {0} cannot be read")]
     UnreadableCert(String),
-    #[error("{} {why}", path.display())]
+    #[error("{} {why}", path.shown())]
     UnreadableKey { path: PathBuf, why: String },
 }
 

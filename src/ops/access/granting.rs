@@ -13,6 +13,7 @@ use crate::ops::preparation;
 use crate::ops::run_options::RunOptions;
 use crate::ops::runs;
 use crate::ops::target::Target;
+use crate::pki::name::Shown as _;
 use crate::plan::step::Phases;
 use crate::plan::{FORMAT, Plan, Purpose};
 
@@ -57,7 +58,7 @@ pub fn refuse_existing(path: &Path) -> Result<(), AccessError> {
         Rights::User { .. } => !is_in_a_home(path)?,
     };
     if is_shared {
-        let why = format!("others can change the directory of {}", path.display());
+        let why = format!("others can change the directory of {}", path.shown());
         return Err(AccessError::refused(
             why,
             "name a file in another directory",
@@ -65,7 +66,7 @@ pub fn refuse_existing(path: &Path) -> Result<(), AccessError> {
     }
     let (dir, name) = split(path)?;
     if dir.exists(&name)? {
-        let why = format!("{} exists", path.display());
+        let why = format!("{} exists", path.shown());
         return Err(AccessError::refused(why, "name another file, or remove it"));
     }
     Ok(())
@@ -117,7 +118,7 @@ fn split(path: &Path) -> Result<(RunDir, String), AccessError> {
     let directory = path
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty());
-    let bad = || AccessError::refused(format!("`{}` is not a file", path.display()), "name a file");
+    let bad = || AccessError::refused(format!("`{}` is not a file", path.shown()), "name a file");
     let name = path.file_name().and_then(|name| name.to_str());
     let name = name.ok_or_else(bad)?.to_owned();
     let dir = RunDir::on_host(directory.unwrap_or_else(|| Path::new(".")))?;

@@ -19,6 +19,7 @@ use crate::pki::issue::Authority;
 use crate::pki::key::KeyAlgorithm;
 
 use crate::ops::access::user::MASTERS;
+use crate::pki::name::Shown as _;
 
 /// The user name of the short-lived administrator certificate; the run's name follows.
 const HELPER: &str = "rescue-kit:break-glass-helper:";
@@ -99,7 +100,7 @@ pub(super) fn client_of_kubeconfig(
     for (disk, path) in candidates {
         match try_kubeconfig(access, (disk, &path), end) {
             Ok(client) => return Ok(client),
-            Err(why) => reasons.push(format!("{}: {why}", path.display())),
+            Err(why) => reasons.push(format!("{}: {why}", path.shown())),
         }
     }
     let why = match reasons.as_slice() {
@@ -161,7 +162,7 @@ fn try_kubeconfig(
     let user = accepted.seen.unwrap_or_else(|| "its user".to_owned());
     Ok(AdminClient {
         kube,
-        who: format!("the access of {user} in {}", path.display()),
+        who: format!("the access of {user} in {}", path.shown()),
         issued: None,
     })
 }

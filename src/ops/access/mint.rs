@@ -17,6 +17,7 @@ use crate::ops::target::Target;
 use crate::pki::crypto::{self, Signer};
 use crate::pki::digest::hex;
 use crate::pki::key::PrivateKey;
+use crate::pki::name::Shown as _;
 use crate::pki::token::{self, Draft, Token};
 
 /// The shortest validity of a minted token, in seconds. The API server's minimum does not apply to it.
@@ -93,7 +94,7 @@ fn token_signer(target: &Target, inventory: &Inventory) -> Result<Signer, Access
     let path = &pair
         .ok_or_else(|| refused("the profile names no key for tokens".to_owned()))?
         .private_path;
-    let name = path.display();
+    let name = path.shown();
     let pem = match target.disk.read(&Place::File(path.clone()))? {
         Observed::Present((_, Blob::File(pem))) => pem,
         Observed::Unknown(why) => return Err(refused(format!("{name} {why}"))),

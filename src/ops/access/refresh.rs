@@ -22,6 +22,7 @@ use crate::ops::run_options::RunOptions;
 use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::cert::Cert;
+use crate::pki::name::Shown as _;
 use crate::pki::utc::Utc;
 use crate::pki::{crypto, pem};
 use crate::plan::diff::{CertSummary, Diff};
@@ -112,7 +113,7 @@ pub fn refresh(target: &Target, users: Users, deed: Deed) -> Result<Refreshed, A
     let unusable = |error: ClientError| refused(error.to_string());
     let source = Login::of_layout(&target.disk, &path, &target.profile.anchor).map_err(unusable)?;
     let leaf = source.chain().map_err(unusable)?.into_iter().next();
-    let name = path.display();
+    let name = path.shown();
     let leaf = leaf.ok_or_else(|| refused(format!("{name} has no client certificate")))?;
     source.identity().map_err(unusable)?;
     if inventory.at > leaf.not_after {
@@ -274,7 +275,7 @@ fn judge(
         )));
     };
     if Some(&at) == target.disk.real_path(&done.source)?.as_ref() {
-        let why = format!("it is a link to {}", done.source.display());
+        let why = format!("it is a link to {}", done.source.shown());
         return Ok(Err((CopyState::Current, why)));
     }
     // A user must not make root write to another file through a link.
@@ -419,7 +420,7 @@ enum CopyError {
     /// Its text cannot be changed in place.
     #[error("it {0}")]
     Fixed(KubeconfigError),
-    #[error("its certificate is valid longer than that of {}: until {end}", admin.display())]
+    #[error("its certificate is valid longer than that of {}: until {end}", admin.shown())]
     Newer {
         /// The administrator's kubeconfig.
         admin: PathBuf,

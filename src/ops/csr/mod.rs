@@ -25,7 +25,7 @@ use crate::pki::crypto::CryptoError;
 use crate::pki::csr::RequestError;
 use crate::pki::digest::Digest;
 use crate::pki::issue::IssueError;
-use crate::pki::name::NameError;
+use crate::pki::name::{NameError, Shown as _};
 use crate::pki::utc::Utc;
 use crate::plan::csr_folder::{Entry, Manifest, ManifestError};
 use crate::plan::step::KeyPlan;
@@ -45,10 +45,10 @@ pub enum CsrError {
     #[error("a cryptographic operation failed")]
     Crypto(#[from] CryptoError),
     /// The state directory is not below the root, so that keys in it cannot be installed.
-    #[error("the state directory {} is not below the root, and new keys must stay on the node", .0.display())]
+    #[error("the state directory {} is not below the root, and new keys must stay on the node", .0.shown())]
     Elsewhere(PathBuf),
     /// Some certificates are written, others are not.
-    #[error("not all requests in {} could be signed", folder.display())]
+    #[error("not all requests in {} could be signed", folder.shown())]
     Half {
         folder: PathBuf,
         source: StoreError,
@@ -57,16 +57,16 @@ pub enum CsrError {
     },
     #[error("cannot make a request for {id}")]
     Issue { id: String, source: IssueError },
-    #[error("{} {source}", path.display())]
+    #[error("{} {source}", path.shown())]
     Manifest {
         path: PathBuf,
         source: ManifestError,
     },
-    #[error("{} has no signed certificates: no file is named ID.crt", .0.display())]
+    #[error("{} has no signed certificates: no file is named ID.crt", .0.shown())]
     NoAnswers(PathBuf),
-    #[error("{} has no requests: neither it nor a folder in it has a manifest.json", .0.display())]
+    #[error("{} has no requests: neither it nor a folder in it has a manifest.json", .0.shown())]
     NoRequests(PathBuf),
-    #[error("{} has the requests of another node: {asker}", path.display())]
+    #[error("{} has the requests of another node: {asker}", path.shown())]
     OtherNode {
         path: PathBuf,
         /// The name or id of the node that made the requests.
@@ -82,7 +82,7 @@ pub enum CsrError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The folder already has a manifest or requests.
-    #[error("{} already has requests", .0.display())]
+    #[error("{} already has requests", .0.shown())]
     Taken(PathBuf),
 }
 

@@ -19,7 +19,7 @@ use crate::host::fs::StoreError;
 use crate::pki::crypto::CryptoError;
 use crate::pki::issue::IssueError;
 use crate::pki::key::KeyAlgorithm;
-use crate::pki::name::NameError;
+use crate::pki::name::{NameError, Shown as _};
 use crate::pki::utc::Utc;
 
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
@@ -67,11 +67,11 @@ pub enum DrillError {
     #[error("cannot write a subject")]
     Name(#[from] NameError),
     /// The directory is not empty: a drill never writes beside other files.
-    #[error("{} is not empty", path.display())]
+    #[error("{} is not empty", path.shown())]
     NotEmpty { path: PathBuf },
-    #[error("cannot list {}", path.display())]
+    #[error("cannot list {}", path.shown())]
     Look { path: PathBuf, source: io::Error },
-    #[error("cannot create {}", path.display())]
+    #[error("cannot create {}", path.shown())]
     Make { path: PathBuf, source: io::Error },
     /// The directory cannot be used.
     #[error(transparent)]

@@ -15,6 +15,7 @@ use serde::Serialize;
 use crate::host::fs::{Destination, Disk, RunDir, StoreError, absolute};
 use crate::pki::digest::Digest;
 use crate::pki::file_signature::{self, AuditKey, Signatures};
+use crate::pki::name::Shown as _;
 use crate::pki::utc::Utc;
 
 pub use contents::contents;
@@ -82,17 +83,17 @@ pub enum KitError {
     #[error("this rescue-kit is not a static binary, so it may not start on another machine")]
     Dynamic,
     /// Replacing a kit failed half-way.
-    #[error("{} is half replaced", .path.display())]
+    #[error("{} is half replaced", .path.shown())]
     Half { path: PathBuf, source: StoreError },
     /// The directory already has a kit.
-    #[error("{} already has a kit", .0.display())]
+    #[error("{} already has a kit", .0.shown())]
     Kit(PathBuf),
-    #[error("{} has no kit: there is no SHA256SUMS in it", .0.display())]
+    #[error("{} has no kit: there is no SHA256SUMS in it", .0.shown())]
     NoKit(PathBuf),
     /// The directory has other files.
-    #[error("{} has other files and no kit", .0.display())]
+    #[error("{} has other files and no kit", .0.shown())]
     Others(PathBuf),
-    #[error("{} has {free} bytes free, and a kit needs {needed}", path.display())]
+    #[error("{} has {free} bytes free, and a kit needs {needed}", path.shown())]
     Space {
         path: PathBuf,
         free: u64,
@@ -105,7 +106,7 @@ pub enum KitError {
     #[error("the kit could not be written; the written files were deleted")]
     Undone(#[source] StoreError),
     /// Writing failed, and the written files could not be deleted.
-    #[error("the kit could not be written, and the written files could not be deleted from {}", path.display())]
+    #[error("the kit could not be written, and the written files could not be deleted from {}", path.shown())]
     Left { path: PathBuf, source: StoreError },
 }
 

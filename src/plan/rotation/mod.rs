@@ -26,6 +26,7 @@ use crate::node::profile::{Profile, Role};
 use crate::pki::anchor;
 use crate::pki::cert::Cert;
 use crate::pki::digest::Digest;
+use crate::pki::name::Shown as _;
 use crate::plan::replacement::Replacement;
 use crate::plan::restarts::Restarts;
 use crate::plan::step::{Remaining, Slot, Source};
@@ -145,7 +146,7 @@ pub(super) fn turn(
         );
     }
     if let Some((component, flag, file)) = &authority.token_flag {
-        let file = file.display();
+        let file = file.shown();
         return refuse(
             &format!("has its key in {file}, which {component} also uses for tokens (--{flag})"),
             "first let all flags that name that file for tokens name a copy of it, and restart their components; after the rotation, replace that copy (`sa rotate`)",
@@ -484,7 +485,7 @@ impl OnNode<'_> {
             let text = format!(
                 "is still needed: {} ({}) is of the former CA",
                 leaf.id,
-                leaf.path().display()
+                leaf.path().shown()
             );
             let hint = if leaf.external {
                 "replace it by hand; or replace its files by copies that only root can change, check it, and repeat the phase sign"
@@ -758,7 +759,7 @@ fn refusal(authority: &AuthorityState, text: &str, hint: &str) -> Finding {
         text: format!(
             "CA {} ({}) {text}",
             authority.id,
-            authority.cert_path.display()
+            authority.cert_path.shown()
         ),
         remedy: hint.to_owned().into(),
     }

@@ -3,6 +3,7 @@
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::node::inventory::{KeyChange, KeyPairState, PublicKey};
 use crate::pki::digest::Digest;
+use crate::pki::name::Shown as _;
 use crate::plan::rotation::{DROPPED_KEY, NewPair, OTHER_KEY, Phase, RotationChange, replacement};
 use crate::plan::step::{Slot, Source};
 
@@ -126,11 +127,7 @@ fn refusal(pair: &KeyPairState, text: &str, hint: &str) -> Finding {
         code: Code::Rotation,
         severity: Severity::Critical,
         subject: pair.id.clone(),
-        text: format!(
-            "key pair {} ({}) {text}",
-            pair.id,
-            pair.public_path.display()
-        ),
+        text: format!("key pair {} ({}) {text}", pair.id, pair.public_path.shown()),
         remedy: hint.to_owned().into(),
     }
 }

@@ -131,7 +131,7 @@ fn action(step: StepId, way: Direction, view: &ReportView) -> String {
 }
 
 fn refreshed(path: &Path, kept: Option<&Path>, end: Utc) -> String {
-    let path = path.display();
+    let path = path.to_string_lossy();
     match kept.map(Path::display) {
         Some(kept) => {
             format!("{path} got the credential that ends at {end}; the old file is {kept}")

@@ -22,7 +22,7 @@ use crate::host::kube::KubeError;
 use crate::node::location::{Blob, FileTime, Kind, Meta, Observed, Place, Version};
 use crate::node::secret_manifest::{Manifest, Secret};
 use crate::pki::digest::Digest;
-use crate::pki::name::printable;
+use crate::pki::name::{Shown as _, printable};
 
 pub use cluster::Cluster;
 
@@ -79,7 +79,7 @@ impl Disk {
             disk.refuse_misleading(&path)?;
             for Secret { name, .. } in manifest.secrets() {
                 if let Some(other) = secrets.paths.insert(name.clone(), path.clone()) {
-                    let why = format!("has the Secret {name}, as {} has", other.display());
+                    let why = format!("has the Secret {name}, as {} has", other.shown());
                     return Err(StoreError::Refused { path, why });
                 }
             }
