@@ -250,19 +250,17 @@ fn q_a_mount_that_appears_during_the_run_is_named() {
 }
 
 /// The kubelet serves its port, and exits before it has started a pod.
-fn rescue_while_the_kubelet_exits(lab: &ControlPlane, awaited: &str, mend: impl FnOnce()) {
+fn rescue_while_the_kubelet_exits(lab: &ControlPlane, awaited: &str) {
     lab.shell("cp1", &format!("{GROUPS}; {NEST}"));
     lab.lab("expire", &[]);
     let run = lab.kit("cp1", &["run", "--yes"]);
-    mend();
+    lab.shell("cp1", &format!("{GROUPS}; {UNNEST}"));
     run.exits(7)
         .says(&format!("{awaited} did not come back"))
         .says("because the kubelet keeps exiting")
         .says("rescue-kit explain")
         .says("reboot the node")
         .says("rescue-kit resume");
-    lab.kit("cp1", &["resume", "--yes"]).exits(0);
-    lab.assert_recovered("cp1");
 }
 
 /// A kubelet that is still starting serves its port and renews its lease, but has not replaced the socket of the one before.
@@ -283,9 +281,10 @@ fn q_a_node_does_not_work_while_its_kubelet_has_not_finished_its_start() {
 #[test]
 fn q_a_kubelet_does_not_pass_its_check_before_it_has_finished_its_start() {
     let lab = ControlPlane::one();
-    rescue_while_the_kubelet_exits(&lab, "kubelet", || {
-        lab.lab("power-cycle", &[]);
-    });
+    rescue_while_the_kubelet_exits(&lab, "kubelet");
+    lab.lab("power-cycle", &[]);
+    lab.kit("cp1", &["resume", "--yes"]).exits(0);
+    lab.assert_recovered("cp1");
 }
 
 #[test]
@@ -293,7 +292,7 @@ fn q_a_kubelet_that_keeps_exiting_is_named_instead_of_the_pod() {
     let lab = ControlPlane::one();
     // Without it, nothing shows that the kubelet is still starting.
     lab.shell("cp1", "rm /var/lib/kubelet/device-plugins/kubelet.sock");
-    rescue_while_the_kubelet_exits(&lab, "kube-controller-manager", || {
-        lab.shell("cp1", &format!("{GROUPS}; {UNNEST}"));
-    });
+    rescue_while_the_kubelet_exits(&lab, "kube-controller-manager");
+    lab.kit("cp1", &["resume", "--yes"]).exits(0);
+    lab.assert_recovered("cp1");
 }
