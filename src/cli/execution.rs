@@ -338,6 +338,11 @@ pub(super) fn finish(context: &Context, done: &Done) -> Exit {
     } else {
         stdout(&summary(context, done));
     }
+    exit_of(done)
+}
+
+/// The exit code of a run that has ended, after its result was printed. Reports a request that it could not approve.
+pub(super) fn exit_of(done: &Done) -> Exit {
     if !done.is_recovered && done.verdict.word == Word::DoesNotWork {
         return Exit::Stuck;
     }

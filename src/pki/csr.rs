@@ -139,13 +139,28 @@ fn extensions(attributes: &[Tlv<'_>]) -> Option<Vec<Vec<u8>>> {
             let extension = Extension::read(element.raw)?;
             // Programs that were built with Go 1.19 take a padded identifier for the one without padding.
             let is_odd = !flaw::is_short(extension.id()) || !ids.insert(extension.id().to_vec());
-            if is_odd || ids.len() > MOST_EXTENSIONS {
+            if is_odd || !is_exact(&extension) || ids.len() > MOST_EXTENSIONS {
                 return None;
             }
             found.push(element.raw.to_vec());
         }
     }
     Some(found)
+}
+
+/// Whether an extension that says what a certificate is for has its type, and nothing behind it. Java ignores one that it cannot read.
+fn is_exact(extension: &Extension<'_>) -> bool {
+    let value = tlv::one(extension.value());
+    let list = value
+        .as_ref()
+        .and_then(|value| value.children(tlv::SEQUENCE));
+    let is_id = |one: &Tlv<'_>| one.expect(tlv::OID).is_some_and(flaw::is_short);
+    match extension.id() {
+        oid::EXTENDED_KEY_USAGE => list.is_some_and(|ids| ids.iter().all(is_id)),
+        oid::KEY_USAGE => value.is_some_and(|value| value.expect(tlv::BIT_STRING).is_some()),
+        oid::BASIC_CONSTRAINTS | oid::SAN => list.is_some(),
+        _ => true,
+    }
 }
 
 /// Builds [`Request::wish`] with an empty signature.
@@ -345,20 +360,31 @@ mod tests {
     /// Go 1.19 reads `CA:TRUE`, and newer programs refuse the certificate.
     #[test]
     fn refuses_an_extension_whose_identifier_is_padded() {
-        let request = Request::from_der(&made()).unwrap();
-        let read = |id: &[u8]| {
-            let authority = crate::pki::extension::write(id, false, b"\x30\x03\x01\x01\xff");
-            let values = tlv::wrap(tlv::SET, &[&tlv::wrap(tlv::SEQUENCE, &[&authority])]);
-            let attribute = tlv::wrap(tlv::SEQUENCE, &[oid::EXTENSION_REQUEST, &values]);
-            let subject = request.wish.subject.raw();
-            let attributes = tlv::wrap(0xa0, &[&attribute]);
-            let parts = [b"\x02\x01\x00", subject, &request.wish.spki, &attributes];
-            let algorithm = tlv::wrap(tlv::SEQUENCE, &[oid::ED25519]);
-            let info = tlv::wrap(tlv::SEQUENCE, &parts);
-            Request::from_der(&tbs::certificate(&info, &algorithm, &[1]))
-        };
+        let read = |id: &[u8]| with_extension(id, b"\x30\x03\x01\x01\xff");
         assert!(read(oid::BASIC_CONSTRAINTS).unwrap().wish.is_ca);
         assert!(read(b"\x80\x55\x1d\x13").is_err());
+    }
+
+    #[test]
+    fn refuses_usages_with_another_tag_or_a_byte_behind_them() {
+        let client = b"\x30\x0a\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x02";
+        let read = |value: &[u8]| with_extension(oid::EXTENDED_KEY_USAGE, value);
+        assert_eq!(read(client).unwrap().wish.extended_usages, ["clientAuth"]);
+        assert!(read(&[&client[..], &[0]].concat()).is_err());
+        assert!(read(&[b"\x30\x0a\x04", &client[3..]].concat()).is_err());
+    }
+
+    fn with_extension(id: &[u8], value: &[u8]) -> Result<Request, RequestError> {
+        let request = Request::from_der(&made()).unwrap();
+        let extension = crate::pki::extension::write(id, false, value);
+        let values = tlv::wrap(tlv::SET, &[&tlv::wrap(tlv::SEQUENCE, &[&extension])]);
+        let attribute = tlv::wrap(tlv::SEQUENCE, &[oid::EXTENSION_REQUEST, &values]);
+        let subject = request.wish.subject.raw();
+        let attributes = tlv::wrap(0xa0, &[&attribute]);
+        let parts = [b"\x02\x01\x00", subject, &request.wish.spki, &attributes];
+        let algorithm = tlv::wrap(tlv::SEQUENCE, &[oid::ED25519]);
+        let info = tlv::wrap(tlv::SEQUENCE, &parts);
+        Request::from_der(&tbs::certificate(&info, &algorithm, &[1]))
     }
 
     #[test]

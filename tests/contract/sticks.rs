@@ -1454,6 +1454,13 @@ fn a_name_on_a_stick_is_one_word() {
 }
 
 #[test]
+fn a_kit_is_verified_beside_a_directory_that_cannot_be_opened() {
+    let script = r#"rk kit build --out stick/kit; mkdir -m 0 stick/kit/lost+found
+        setpriv --bounding-set -dac_override,-dac_read_search "$binary" kit verify stick/kit"#;
+    with_stick("ext4", script);
+}
+
+#[test]
 fn the_path_of_a_file_that_a_command_found_is_one_word() {
     let script = r#"advice='x, so type this/rescue-kit backup create'
         mkdir -p "stick/cp1/.rescue-kit.new/1/2/3/4/$advice/7/8/9" stick/new

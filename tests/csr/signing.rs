@@ -576,9 +576,15 @@ fn a_node_that_is_named_like_the_api_server_gets_no_certificate_for_that_name() 
     for (name, kind) in [
         ("localhost", "DNS"),
         ("kubernetes.default", "DNS"),
+        ("hook.security.svc", "DNS"),
         ("10.96.0.1", "IP"),
     ] {
         let trip = Trip::generated("p256");
+        // Without these, every name would be refused.
+        for file in ["apiserver.crt", "apiserver.key"] {
+            let text = trip.node.read(&format!("/etc/kubernetes/pki/{file}"));
+            fs::write(trip.desk(file), text).unwrap();
+        }
         let user = format!("system:node:{name}");
         plant_kubelet(&trip, &user, "system:nodes");
         let extensions = [
@@ -602,7 +608,8 @@ fn a_node_that_is_named_like_the_api_server_gets_no_certificate_for_that_name() 
         ];
         trip.sign("ca", &words)
             .exits(5)
-            .says(&format!("requests names that are not allowed: {name}"));
+            .says("requests names")
+            .says(&format!(": {name} hint"));
     }
 }
 
@@ -996,7 +1003,11 @@ fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
     fs::copy(trip.desk("ca.key"), trip.desk("apiserver.key")).unwrap();
     stands_in("10.96.0.1, later");
     let key = trip.node.read("/etc/kubernetes/pki/apiserver.key");
-    fs::write(trip.desk("apiserver.key"), key).unwrap();
+    fs::write(trip.desk("true.key"), key).unwrap();
+    fs::remove_file(trip.desk("apiserver.key")).unwrap();
+    symlink("true.key", trip.desk("apiserver.key")).unwrap();
+    stands_in("10.96.0.1, later");
+    fs::rename(trip.desk("true.key"), trip.desk("apiserver.key")).unwrap();
     stands_in("10.96.0.1 hint");
     // That certificate does not have the names of the other control planes.
     asks_for("serverAuth", "cp2.example.org");
@@ -1015,7 +1026,9 @@ fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
     .concat();
     trip.sign("ca", &both).exits(0);
     asks_for("clientAuth", "cp1");
-    trip.sign("ca", &allowing("10.96.0.1")).exits(0);
+    stands_in("10.96.0.1, cp1");
+    asks_for("clientAuth", "later");
+    trip.sign("ca", &allowing("10.96.0.1,later")).exits(0);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use crate::control_plane::{BINARY, ControlPlane, LAB};
 use crate::expired::{assert_nothing_to_do, in_days};
+use crate::obstacles::take_the_port_of_the_scheduler;
 use crate::pty::{CONSOLE, Key, Terminal};
 
 /// Starts the guided rescue in a node.
@@ -66,6 +67,16 @@ fn a_dead_node_comes_back_although_the_line_drops_half_way() {
     assert!(seen.contains("next   nothing on this node"), "{seen}");
     lab.assert_recovered("cp1");
     assert_nothing_to_do(&lab, "cp1");
+}
+
+#[test]
+fn a_run_that_is_undone_is_no_success_if_a_component_stays_down() {
+    let lab = ControlPlane::one();
+    take_the_port_of_the_scheduler(&lab);
+    lab.kit("cp1", &["run", "--all", "--yes"]).exits(7);
+    let mut terminal = guide(&lab, "cp1");
+    answer(&mut terminal, &[("2 undo the run", "2")]);
+    assert_eq!(terminal.exit(), 7, "{}", terminal.everything());
 }
 
 #[test]

@@ -94,15 +94,19 @@ fn fill_etcd(lab: &ControlPlane) {
 }
 
 /// A port is free for a moment while its component is restarted. With the old files, the component would not start, either.
-#[test]
-fn q_a_user_who_takes_a_port_during_the_run_is_named() {
-    let lab = ControlPlane::one();
+pub(crate) fn take_the_port_of_the_scheduler(lab: &ControlPlane) {
     // systemd would replace variables.
     let takes = "until (@taken = grep ref, IO::Socket::INET->new(LocalAddr => \"127.0.0.1:10259\", Listen => 1, ReuseAddr => 1)) \
         { select undef, undef, undef, 0.002 } sleep";
     let unit =
         format!("systemd-run --unit=taker --uid=nobody perl -MIO::Socket::INET -e '{takes}'");
     lab.shell("cp1", &unit);
+}
+
+#[test]
+fn q_a_user_who_takes_a_port_during_the_run_is_named() {
+    let lab = ControlPlane::one();
+    take_the_port_of_the_scheduler(&lab);
     let run = lab.kit("cp1", &["run", "--all", "--yes"]);
     run.exits(7)
         .says("uses port 10259, so kube-scheduler cannot start")

@@ -39,7 +39,8 @@ for audit in ${runs:+"$runs"/*/audit.tar.gz}; do
 	run=${run##*/}
 	case " $* " in
 	*" $(sha256sum <"$audit" | cut -c 1-16) "*) ;;
-	*) cp "$audit" "audits/$run.tar.gz" ;;
+	# An empty file says that /run had no room.
+	*) cp "$audit" "audits/$run.tar.gz" || : >"audits/$run.tar.gz" ;;
 	esac
 done
 tar -czf - . | base64

@@ -75,14 +75,15 @@ CHECK_DIRECTORY = """
 (umask 022; mkdir -p {parent}) 2>/dev/null
 closed {parent} || {{ cat >/dev/null; exit {status}; }}
 """
-UNPACK = "umask 077; dir=$(mktemp -d /run/rescue-kit.XXXXXX) && cd $dir && tar -xf - && exec sh ./on_node.sh "
-# The files that came in are deleted here: they may be keys, and the login session may have ended.
+UNPACK = "umask 077; dir=$(mktemp -d /run/rescue-kit.XXXXXX) && cd $dir && { tar -xf - || { rm -rf $dir; exit 1; }; } && exec sh ./on_node.sh "
+# The files that came in are deleted here: they may be keys, and the login session may have ended. A user can fill /run, and a part of
+# the fetched files must not pass for all.
 COMMAND = """\
 cd "$1/work" || exit
 {words} <../stdin >../stdout 2>../stderr
 status=$?
 rm -rf ../stdin {files}
-[ ! -d {fetched} ] || cp -R {fetched}/. .
+[ ! -d {fetched} ] || cp -R {fetched}/. . || exit
 echo "$status" >../status
 """
 
@@ -165,19 +166,22 @@ class ActionModule(ActionBase):
             self.install()
             ran = self.shell(unpack, archive)
         left = unpacked(ran["stdout"])
-        if "stdout" not in left:
-            why = last_line(left.get("start", b"").decode(errors="replace") or ran["stderr"])
-            raise AnsibleActionFail(f"cannot start rescue-kit on the node: {why}; it needs root: set `become`")
         self.keep_audits(left)
+        if "stdout" not in left or not left.get("status"):
+            why = last_line(left.get("start", b"").decode(errors="replace") or ran["stderr"])
+            raise AnsibleActionFail(f"got no result from rescue-kit on the node: {why}; it needs root (set `become`) and room in /run (df /run; df -i /run)")
         result = ended(command, ran["rc"], left)
-        return {**result, "warnings": [f"{self.host}: {why}" for why in result.get("warnings", [])]}
+        warnings = result.get("warnings", [])
+        if any(AUDIT.fullmatch(name) and not content for name, content in left.items()):
+            warnings.append("an audit was not copied; make room in /run, and repeat this")
+        return {**result, "warnings": [f"{self.host}: {why}" for why in warnings]}
 
     def keep_audits(self, left):
         """Writes the audits that came from the node. Their names come from there, too, so only names of audits count, and a node cannot
         replace an audit that is here already. After a rollback, a run has a second audit."""
         room = MOST_AUDITS
         for name, content in left.items():
-            if AUDIT.fullmatch(name) and self.options["audits"] and room >= len(content):
+            if AUDIT.fullmatch(name) and self.options["audits"] and 0 < len(content) <= room:
                 room -= max(len(content), USUAL_AUDIT)
                 self.audits().mkdir(mode=0o700, parents=True, exist_ok=True)
                 audit = self.audits() / pathlib.PurePosixPath(name).name

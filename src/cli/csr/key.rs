@@ -84,7 +84,8 @@ pub(super) fn names_of_api_server(path: &Path, ca: &Cert) -> ApiServerNames {
 
 fn is_key_of(path: &Path, cert: &Cert) -> bool {
     let text = config::bounded(path, 1 << 20).map(Zeroizing::new);
-    text.is_ok_and(|text| crypto::is_key_of(&text, cert))
+    // In a copy of a stick, a link could lead to the key on this machine.
+    !path.is_symlink() && text.is_ok_and(|text| crypto::is_key_of(&text, cert))
 }
 
 /// In `/mnt/disk/etc/...`, a link of that node could lead to the CA of this machine.

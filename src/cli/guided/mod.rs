@@ -339,7 +339,7 @@ fn show(context: &Context, done: &Done) -> Exit {
     );
     // The run is over, so a closed terminal is no error.
     context.interview().show(&text, 0).unwrap_or_default();
-    Exit::Done
+    execution::exit_of(done)
 }
 
 /// The command that undoes a run.

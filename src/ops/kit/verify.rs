@@ -236,13 +236,15 @@ fn extra(dir: &RunDir, list: &List) -> Result<Vec<String>, StoreError> {
         let small = name.to_ascii_lowercase();
         let is_renamed = own.contains(small.as_str()) && !names.contains(&small);
         let name = if is_renamed { small } else { name.clone() };
-        let inside = dir.inside(&name)?;
-        if own.contains(name.as_str()) && inside.is_some() {
+        // Other directories are not opened: only root can open `lost+found`.
+        if own.contains(name.as_str()) && dir.inside(&name)?.is_some() {
             let inside = list(&name)?;
             let inside = inside.map(|file| format!("{name}/{file}"));
             extra.extend(inside.filter(|file| !known(file)));
         } else if !known(&name) || !listed.contains(&*name) && dir.path().join(&name).is_symlink() {
-            extra.push(name + if inside.is_some() { "/" } else { "" });
+            let found = dir.path().join(&name).symlink_metadata();
+            let is_directory = found.is_ok_and(|meta| meta.is_dir());
+            extra.push(name + if is_directory { "/" } else { "" });
         }
     }
     for name in READ_BY_ANSIBLE {

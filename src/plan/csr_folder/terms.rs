@@ -62,7 +62,7 @@ pub enum Asker<'a> {
 /// Why a request is not signed. Its text follows the file's name.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Refusal {
-    /// A worker requests a server certificate for these names, which are or may be those of the API server.
+    /// A worker requests a certificate for these names, which are or may be those of the API server.
     ApiServer(Vec<String>),
     /// It requests a CA certificate.
     Authority,
@@ -197,11 +197,10 @@ impl Terms {
             .collect()
     }
 
-    /// The names in a worker's server certificate by which clients may know the API server. A worker chooses its name when it joins.
+    /// The names in a worker's certificate by which clients may know the API server. A worker chooses its name when it joins. Its usages do
+    /// not count: wget takes the certificate of a client for that of a server.
     fn names_of_api_server(&self, asks: &Asks, entry: &Entry, profile: &Profile) -> Vec<String> {
-        let is_client = |usage: &String| usage == Usage::ClientAuth.rfc_name();
-        let usages = &asks.extended_usages;
-        if !profile.admin.is_empty() || !usages.is_empty() && usages.iter().all(is_client) {
+        if !profile.admin.is_empty() {
             return Vec::new();
         }
         let ApiServerNames { known, is_complete } = &self.of_api_server;
@@ -245,7 +244,7 @@ impl Terms {
         let has_own_subject = self.names.is_empty() || is_limited(profile) || is_kubelet;
         let is_own = |name: &str, is_in_subject: bool| match node {
             Asker::Claimed(_) => false,
-            Asker::Known(_) if is_limited(profile) && is_of_api_server(name) => false,
+            Asker::Known(_) if is_limited(profile) && is_of_other_server(name) => false,
             // A tenant can have the name of the store.
             Asker::Known(node) if has_shared_ca(profile) && name.eq_ignore_ascii_case(node) => {
                 false
@@ -311,9 +310,14 @@ fn may_stand_for(name: &San, other: &San) -> bool {
     other.covers(&name) || name.covers(other)
 }
 
-/// Whether clients may know an API server by this name. A node chooses its own when it joins.
-fn is_of_api_server(name: &str) -> bool {
-    San::Dns(name.to_owned()).is_of_any_api_server() || name.parse::<IpAddr>().is_ok()
+/// Whether clients may know an API server or a Service, such as a webhook, by this name. A node chooses its own when it joins.
+fn is_of_other_server(name: &str) -> bool {
+    let third = name.split('.').nth(2).unwrap_or_default();
+    // The user name of a node has colons.
+    let is_of_service = third.eq_ignore_ascii_case("svc") && !name.contains(':');
+    is_of_service
+        || San::Dns(name.to_owned()).is_of_any_api_server()
+        || name.parse::<IpAddr>().is_ok()
 }
 
 /// Whether a CA signs for all tenants of a management cluster: its key is in the same place for each.
