@@ -83,7 +83,14 @@
       run_once: true
       no_log: true
       register: rescue_kit_keys
+      ignore_errors: true
       when: rescue_kit_phase != 'begin'
+
+    # `no_log` hides the message, too.
+    - name: Require that the new keys were read
+      ansible.builtin.fail:
+        msg: "{{ rescue_kit_first }}: {{ rescue_kit_keys.msg }}"
+      when: rescue_kit_keys is failed
 
     # A worker chooses its name and its address, which can be those of a machine of another cluster.
     - name: Require that every node has a CA of this cluster

@@ -286,7 +286,7 @@ pub(super) fn decrypted(
         }
         return Ok(bytes);
     }
-    let name = path.display().to_string();
+    let name = path.shown();
     let refuse = |path: &Path, error: &EncryptionError| {
         let text = format!("{} cannot be used: {error}", path.shown());
         let hint = match error {

@@ -238,11 +238,12 @@ pub trait Shown {
 impl Shown for Path {
     fn shown(&self) -> String {
         let text = self.to_string_lossy();
-        if is_sentence(&text) {
-            word(&text)
-        } else {
-            text.into_owned()
+        if !is_sentence(&text) {
+            return text.into_owned();
         }
+        // Apart, so that a long path keeps the name of its file.
+        let (directory, name) = text.split_at(text.rfind('/').unwrap_or(0));
+        word(directory) + &word(name)
     }
 }
 

@@ -63,23 +63,32 @@ class Names(unittest.TestCase):
                 self.assertIn(refusal, ran.stdout)
 
 
-class OtherCluster(unittest.TestCase):
+class Rotation(unittest.TestCase):
     def test_a_rotation_changes_no_host_without_a_ca_of_this_cluster(self):
         def cas(signing, *other):
             own = {"id": "ca", "signing": {"pin": signing}, "other": [{"pin": pin} for pin in other]}
             return {"result": {"authorities": [own, {"id": "etcd-ca", "signing": {"pin": "shared"}, "other": []}]}}
 
         for own, is_refused in ((cas("other"), True), (cas("old"), False), (cas("first", "new"), False)):
-            with self.subTest(own), tempfile.TemporaryDirectory() as home:
-                shutil.copytree(COLLECTION, f"{home}/ansible_collections/rescue_kit/node")
-                pathlib.Path(home, "hosts.ini").write_text("[control_planes]\ncp1 ansible_connection=local\n[workers]\n[given_up]\n")
-                known = {"rescue_kit_rotate": "ca", "rescue_kit_phase": "trust", "rescue_kit_state": own}
-                known["rescue_kit_keys"] = {**cas("new", "old"), "files": {}}
-                words = ["ansible-playbook", "-i", "hosts.ini", "-e", json.dumps(known), "rescue_kit.node.rotate"]
-                words.append("--start-at-task=Require that every node has a CA of this cluster")
-                settings = {"ANSIBLE_COLLECTIONS_PATH": home, "HOME": home, "LC_ALL": "C.UTF-8", "PATH": os.environ["PATH"]}
-                said = subprocess.run(words, cwd=home, env=settings, input="", capture_output=True, text=True, check=False).stdout
+            with self.subTest(own):
+                known = {"rescue_kit_state": own, "rescue_kit_keys": {**cas("new", "old"), "files": {}}}
+                said = self.trust("Require that every node has a CA of this cluster", known)
                 self.assertIn("has no CA in common with cp1" if is_refused else "there are no new keys on cp1", said)
+
+    def test_a_rotation_says_why_it_cannot_read_the_new_keys(self):
+        said = self.trust("Read the new keys", {"rescue_kit_binary": "/missing"})
+        self.assertIn("cp1: cannot read /missing", said)
+        self.assertNotIn("Require that every node has a CA", said)
+
+    def trust(self, task, known):
+        """What the phase `trust` prints from this task on."""
+        with tempfile.TemporaryDirectory() as home:
+            shutil.copytree(COLLECTION, f"{home}/ansible_collections/rescue_kit/node")
+            pathlib.Path(home, "hosts.ini").write_text("[control_planes]\ncp1 ansible_connection=local\n[workers]\n[given_up]\n")
+            known = {"rescue_kit_rotate": "ca", "rescue_kit_phase": "trust", **known}
+            words = ["ansible-playbook", "-i", "hosts.ini", "-e", json.dumps(known), "rescue_kit.node.rotate", f"--start-at-task={task}"]
+            settings = {"ANSIBLE_COLLECTIONS_PATH": home, "HOME": home, "LC_ALL": "C.UTF-8", "PATH": os.environ["PATH"]}
+            return subprocess.run(words, cwd=home, env=settings, input="", capture_output=True, text=True, check=False).stdout
 
 
 class EtcdMachines(unittest.TestCase):

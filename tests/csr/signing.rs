@@ -573,11 +573,12 @@ fn only_the_operator_says_that_the_clusters_ca_is_also_that_of_etcd() {
 
 #[test]
 fn a_node_that_is_named_like_the_api_server_gets_no_certificate_for_that_name() {
-    for (name, kind) in [
-        ("localhost", "DNS"),
-        ("kubernetes.default", "DNS"),
-        ("hook.security.svc", "DNS"),
-        ("10.96.0.1", "IP"),
+    for (name, kind, usage) in [
+        ("localhost", "DNS", "serverAuth"),
+        ("kubernetes.default", "DNS", "serverAuth"),
+        ("hook.security.svc", "DNS", "serverAuth"),
+        ("10.96.0.1", "IP", "serverAuth"),
+        ("cp2.example.org", "DNS", "clientAuth"),
     ] {
         let trip = Trip::generated("p256");
         // Without these, every name would be refused.
@@ -589,7 +590,7 @@ fn a_node_that_is_named_like_the_api_server_gets_no_certificate_for_that_name() 
         plant_kubelet(&trip, &user, "system:nodes");
         let extensions = [
             "keyUsage=critical,digitalSignature",
-            "extendedKeyUsage=clientAuth",
+            &format!("extendedKeyUsage={usage}"),
             &format!("subjectAltName={kind}:{name}"),
         ];
         let subject = format!("/O=system:nodes/CN={user}");

@@ -13,6 +13,8 @@ trap 'cd / && rm -rf "$here"' EXIT
 # Some shells skip that if a signal ends them.
 trap 'exit 129' HUP INT TERM
 mkdir -p work audits
+# It is deleted if an audit cannot be copied: a full /run would not take a new file then.
+touch all-audits
 is_running() { systemctl is-active rescue-kit.service | grep -q '^activ'; }
 
 if [ "$how" = service ] && [ -d /run/systemd/system ]; then
@@ -39,8 +41,7 @@ for audit in ${runs:+"$runs"/*/audit.tar.gz}; do
 	run=${run##*/}
 	case " $* " in
 	*" $(sha256sum <"$audit" | cut -c 1-16) "*) ;;
-	# An empty file says that /run had no room.
-	*) cp "$audit" "audits/$run.tar.gz" || : >"audits/$run.tar.gz" ;;
+	*) cp "$audit" "audits/$run.tar.gz" || rm -f "audits/$run.tar.gz" all-audits ;;
 	esac
 done
 tar -czf - . | base64

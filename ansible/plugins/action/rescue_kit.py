@@ -168,11 +168,11 @@ class ActionModule(ActionBase):
         left = unpacked(ran["stdout"])
         self.keep_audits(left)
         if "stdout" not in left or not left.get("status"):
-            why = last_line(left.get("start", b"").decode(errors="replace") or ran["stderr"])
+            why = last_line((left.get("start") or left.get("stderr", b"")).decode(errors="replace") or ran["stderr"])
             raise AnsibleActionFail(f"got no result from rescue-kit on the node: {why}; it needs root (set `become`) and room in /run (df /run; df -i /run)")
         result = ended(command, ran["rc"], left)
         warnings = result.get("warnings", [])
-        if any(AUDIT.fullmatch(name) and not content for name, content in left.items()):
+        if "all-audits" not in left:
             warnings.append("an audit was not copied; make room in /run, and repeat this")
         return {**result, "warnings": [f"{self.host}: {why}" for why in warnings]}
 
@@ -181,7 +181,7 @@ class ActionModule(ActionBase):
         replace an audit that is here already. After a rollback, a run has a second audit."""
         room = MOST_AUDITS
         for name, content in left.items():
-            if AUDIT.fullmatch(name) and self.options["audits"] and 0 < len(content) <= room:
+            if AUDIT.fullmatch(name) and self.options["audits"] and room >= len(content):
                 room -= max(len(content), USUAL_AUDIT)
                 self.audits().mkdir(mode=0o700, parents=True, exist_ok=True)
                 audit = self.audits() / pathlib.PurePosixPath(name).name

@@ -145,7 +145,7 @@ fn key(context: &Context, args: &Sign) -> Result<PrivateKey, Failure> {
     };
     // PKCS#8 does not notice changes. Whoever can change both files can have parts of the key compared with keys that he knows.
     config::refuse_foreign(&args.ca_cert)?;
-    let of = path.display().to_string();
+    let of = path.shown();
     let passphrase = secret::passphrase(context, args.passphrase_file.as_deref(), &of)?;
     crypto::unseal(&sealed.der, passphrase.as_bytes()).map_err(|error| {
         let hint = match error {

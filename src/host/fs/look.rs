@@ -16,7 +16,7 @@ use super::walk::{self, ESCAPES, read_link};
 use super::{StoreError, failed};
 use crate::node::location::{Blob, Observed, Place, Version};
 use crate::pki::digest::Digest;
-use crate::pki::name::Shown as _;
+use crate::pki::name::{Shown as _, printable};
 
 pub(super) const LOOP: &str = "is a loop of symbolic links";
 
@@ -141,7 +141,7 @@ pub(super) fn observed_error<T>(
         (Errno::NOENT, Some(target)) => {
             format!(
                 "is a symbolic link to {}, which does not exist",
-                target.shown()
+                printable(&target.shown())
             )
         },
         (Errno::ACCESS | Errno::PERM, _) => "permission denied".to_owned(),

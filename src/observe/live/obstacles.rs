@@ -269,7 +269,7 @@ fn manifest_aside(disk: &Disk, manifest: &Path, directories: &[&str]) -> Option<
             && matches!(disk.rights_at(path, 0), Ok(Rights::Own))
             && path.as_path() != manifest
             // Whoever had a stick can add a file to the kit, which root then copies.
-            && matches!(disk.kind(&path.with_file_name("SHA256SUMS")), Ok(Observed::Absent))
+            && matches!(disk.kind(&path.with_file_name("scripts/nodes.sh")), Ok(Observed::Absent))
             // Kubeadm adds digits to the directory's name.
             && !path.to_string_lossy().starts_with(PREPARED)
     };
@@ -571,8 +571,8 @@ mod tests {
             chown(&copy, Some(1000), Some(1000)).unwrap();
             assert_eq!(hint(), backup);
         }
-        fs::create_dir(at("root/kit")).unwrap();
-        for name in ["etcd.yaml", "SHA256SUMS"] {
+        fs::create_dir_all(at("root/kit/scripts")).unwrap();
+        for name in ["etcd.yaml", "scripts/nodes.sh"] {
             fs::write(at("root/kit").join(name), "").unwrap();
         }
         assert_eq!(hint(), backup);

@@ -208,10 +208,6 @@ fn of_pod(
         "its container ended with status {code}, attempt {}",
         newest.attempt
     );
-    // It was told to stop, so the errors in its log are not why it ended.
-    if code == 0 {
-        return (Observed::Absent, state);
-    }
     let log = process_log::of_file(Path::new(&log));
     (Observed::Absent, with_last_error(state, &log))
 }

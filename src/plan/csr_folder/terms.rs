@@ -265,7 +265,7 @@ impl Terms {
             let mut patterns = self.names.iter();
             patterns.any(|pattern| {
                 if is_literal {
-                    pattern == name
+                    pattern.eq_ignore_ascii_case(name)
                 } else {
                     matches(pattern, name)
                 }
@@ -278,7 +278,10 @@ impl Terms {
             .filter(|name| !self.subjects.contains(name) && !is_own(name, true))
             .cloned();
         let sans = asks.sans.iter().map(ToString::to_string);
-        let names = subject.chain(sans.filter(|name| !is_own(name, false)));
+        // A worker's client certificate needs no name, and wget would take it for that of a server.
+        let needs_name =
+            !profile.admin.is_empty() || asks.extended_usages != [Usage::ClientAuth.rfc_name()];
+        let names = subject.chain(sans.filter(|name| !(needs_name && is_own(name, false))));
         names.filter(|name| !matches(name)).collect()
     }
 }
