@@ -577,8 +577,10 @@ fn a_node_that_is_named_like_the_api_server_gets_no_certificate_for_that_name() 
         ("localhost", "DNS", "serverAuth"),
         ("kubernetes.default", "DNS", "serverAuth"),
         ("hook.security.svc", "DNS", "serverAuth"),
+        ("pod.hook.security.svc", "DNS", "serverAuth"),
         ("10.96.0.1", "IP", "serverAuth"),
         ("cp2.example.org", "DNS", "clientAuth"),
+        ("cp2.example.org", "DNS", "clientAuth,clientAuth"),
     ] {
         let trip = Trip::generated("p256");
         // Without these, every name would be refused.
@@ -716,7 +718,7 @@ fn a_kubelet_gets_a_certificate_for_its_own_names_only() {
                 "--node",
                 "cp1",
             ],
-            "kubelet-client.csr requests names that are not allowed: kubernetes.default.svc, 10.96.0.1",
+            "kubelet-client.csr requests names that are not allowed: cp1, kubernetes.default.svc, 10.96.0.1",
             "allow each that is right, in full: --allow-name NAME",
         );
     }
@@ -978,47 +980,55 @@ fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
         "server auth",
     ];
     let allowing = |names| [&worker[..], &["--allow-name", names]].concat();
-    let stands_in = |names: &str| {
+    let stands_in = |allowed, names: &str| {
         let why = "requests names with which it could stand in for the API server";
+        let hint = "leave that certificate out";
         refused(
             &trip,
-            &allowing("10.*"),
-            &format!("{id}.csr {why}: {names}"),
-            "leave that certificate out",
+            &allowing(allowed),
+            &format!("{id}.csr {why}: {names} hint"),
+            hint,
         )
     };
-    asks_for("serverAuth", "cp1");
-    stands_in("cp1");
+    let put = |name: &str, node: &Node, from: &str| {
+        fs::write(
+            trip.desk(name),
+            node.read(&format!("/etc/kubernetes/pki/{from}")),
+        )
+        .unwrap();
+    };
+    asks_for("serverAuth", "later");
+    stands_in("10.96.0.1,*", "later");
     // The CA of another cluster has the same name.
-    let of_other = Node::real("rsa", "fresh").read("/etc/kubernetes/pki/apiserver.crt");
-    fs::write(trip.desk("apiserver.crt"), of_other).unwrap();
-    stands_in("cp1");
+    let other = Node::real("rsa", "fresh");
+    for file in ["apiserver.crt", "apiserver.key"] {
+        put(file, &other, file);
+    }
+    stands_in("10.96.0.1", "later");
     // The CA has signed its own certificate, which has the name `kubernetes`.
     fs::copy(trip.desk("ca.crt"), trip.desk("apiserver.crt")).unwrap();
-    stands_in("cp1");
-    let of_server = trip.node.read("/etc/kubernetes/pki/apiserver.crt");
-    fs::write(trip.desk("apiserver.crt"), of_server).unwrap();
-    stands_in("10.96.0.1, cp1");
-    // Without its key, it may be an earlier one with fewer names.
-    asks_for("serverAuth", "later");
     fs::copy(trip.desk("ca.key"), trip.desk("apiserver.key")).unwrap();
-    stands_in("10.96.0.1, later");
-    let key = trip.node.read("/etc/kubernetes/pki/apiserver.key");
-    fs::write(trip.desk("true.key"), key).unwrap();
+    stands_in("10.96.0.1", "later");
+    // Without its key, it may be an earlier one with fewer names.
+    put("apiserver.crt", &trip.node, "apiserver.crt");
+    stands_in("10.96.0.1", "later");
+    put("true.key", &trip.node, "apiserver.key");
     fs::remove_file(trip.desk("apiserver.key")).unwrap();
     symlink("true.key", trip.desk("apiserver.key")).unwrap();
-    stands_in("10.96.0.1, later");
+    stands_in("10.96.0.1", "later");
     fs::rename(trip.desk("true.key"), trip.desk("apiserver.key")).unwrap();
-    stands_in("10.96.0.1 hint");
+    stands_in("10.*", "10.96.0.1");
     // That certificate does not have the names of the other control planes.
-    asks_for("serverAuth", "cp2.example.org");
-    let why = "kubelet-client.csr requests names that are not allowed: cp2.example.org";
-    refused(
-        &trip,
-        &allowing("10.96.0.1,*.example.org"),
-        why,
-        "allow each that is right, in full",
-    );
+    for name in ["cp2.example.org", "*.example.org"] {
+        asks_for("serverAuth", name);
+        let why = format!("{id}.csr requests names that are not allowed: {name}");
+        refused(
+            &trip,
+            &allowing("10.96.0.1,*.example.org"),
+            &why,
+            "allow each that is right, in full",
+        );
+    }
     asks_for("serverAuth", "cp1");
     let both = [
         &allowing("cp1")[..],
@@ -1027,7 +1037,7 @@ fn a_worker_gets_no_name_of_the_api_server_although_it_has_joined_with_it() {
     .concat();
     trip.sign("ca", &both).exits(0);
     asks_for("clientAuth", "cp1");
-    stands_in("10.96.0.1, cp1");
+    stands_in("10.*", "10.96.0.1, cp1");
     asks_for("clientAuth", "later");
     trip.sign("ca", &allowing("10.96.0.1,later")).exits(0);
 }
@@ -1150,7 +1160,7 @@ fn what_the_operator_says_about_one_node_does_not_count_for_another() {
     sign("--yes").exits(5).says("is in a subfolder");
     sign(&format!("--node cp1,cp2 --sha256 {other},{own}"))
         .exits(5)
-        .says("has the digest of another node");
+        .says("does not have the given digest");
     sign(&format!("--node cp1,cp2 --sha256 {own}")).exits(2);
     sign("--node w1,w2 --profile kubeadm-worker --allow-name x")
         .exits(2)

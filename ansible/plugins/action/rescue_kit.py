@@ -167,7 +167,7 @@ class ActionModule(ActionBase):
             ran = self.shell(unpack, archive)
         left = unpacked(ran["stdout"])
         self.keep_audits(left)
-        if "stdout" not in left or not left.get("status"):
+        if not {"stdout", "stderr"} <= left.keys() or not left.get("status"):
             why = last_line((left.get("start") or left.get("stderr", b"")).decode(errors="replace") or ran["stderr"])
             raise AnsibleActionFail(f"got no result from rescue-kit on the node: {why}; it needs root (set `become`) and room in /run (df /run; df -i /run)")
         result = ended(command, ran["rc"], left)

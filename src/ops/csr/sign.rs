@@ -41,8 +41,6 @@ const ASK_AGAIN: &str = "ask for the folder again";
 const ASK_NODE_AGAIN: &str = "run this on the node again: rescue-kit csr generate --out -";
 const COPY_AGAIN: &str = "copy the folder again from where it was made";
 const DELETE_ANSWERS: &str = "do not sign it, and delete the certificates beside it, which a forger may have got; ask for the folder again";
-const SAME_ORDER: &str =
-    "give the digests in the order of --node; if you did, ask for the folders again";
 const DO_NOT: &str = "do not sign it; ask for the folder again";
 
 /// The CA and the rules by which it signs.
@@ -239,12 +237,8 @@ impl Signing<'_> {
             Err((why, hint)) => return refuse(why, hint),
         };
         // First, because a forged manifest could choose the words of the other refusals.
-        let digest = Digest::of(&json);
-        let given = self.manifests.get(node.unwrap_or_default());
-        if !self.manifests.is_empty() && given != Some(&digest) {
-            if self.manifests.values().any(|other| *other == digest) {
-                return refuse("has the digest of another node", SAME_ORDER);
-            }
+        let digest = self.manifests.get(node.unwrap_or_default());
+        if !self.manifests.is_empty() && digest != Some(&Digest::of(&json)) {
             return refuse("does not have the given digest", DELETE_ANSWERS);
         }
         let manifest = match Manifest::parse(&json) {

@@ -170,11 +170,10 @@ impl Terms {
         profile: &Profile,
         node: Asker,
     ) -> Vec<String> {
-        let is_server = |usage: &String| usage == Usage::ServerAuth.rfc_name();
         // A later run may repeat the subject with other usages.
         let logs_in = is_limited(profile)
             || asks.extended_usages.is_empty()
-            || !asks.extended_usages.iter().all(is_server);
+            || !asks.extended_usages.iter().all(|usage| is_server(usage));
         let Ok(rule) = credential(&entry.id, profile) else {
             return Vec::new();
         };
@@ -206,14 +205,8 @@ impl Terms {
         let ApiServerNames { known, is_complete } = &self.of_api_server;
         // Only the operator can tell about the others.
         let may_be_unknown = !is_complete && entry.id.starts_with("kubelet");
-        let is_allowed = |name: &San| {
-            self.names
-                .iter()
-                .any(|pattern| matches(pattern, &name.to_string()))
-        };
-        let is_taken = |name: &San| {
-            known.iter().any(|own| may_stand_for(name, own)) || may_be_unknown && !is_allowed(name)
-        };
+        let is_taken =
+            |name: &San| may_be_unknown || known.iter().any(|own| may_stand_for(name, own));
         let common = asks.common_name.iter().filter(|name| !name.contains(':'));
         let names = common
             .map(|name| San::Dns(name.clone()))
@@ -224,8 +217,17 @@ impl Terms {
             .collect();
         taken
             .into_iter()
-            .filter(|name| !self.names.contains(name))
+            .filter(|name| !self.is_typed(name))
             .collect()
+    }
+
+    /// Whether the operator has allowed this very name. With a star, he meant a pattern, not a wildcard certificate.
+    fn is_typed(&self, name: &str) -> bool {
+        !name.contains('*')
+            && self
+                .names
+                .iter()
+                .any(|typed| typed.eq_ignore_ascii_case(name))
     }
 
     /// The names that match no pattern. Without patterns, the names of a worker or a kubelet that are not those of the node that the
@@ -262,14 +264,8 @@ impl Terms {
         // A pattern for the addresses or names of workers can match those of a control plane.
         let is_literal = is_kubelet && profile.admin.is_empty();
         let matches = |name: &str| {
-            let mut patterns = self.names.iter();
-            patterns.any(|pattern| {
-                if is_literal {
-                    pattern.eq_ignore_ascii_case(name)
-                } else {
-                    matches(pattern, name)
-                }
-            })
+            self.is_typed(name)
+                || !is_literal && self.names.iter().any(|pattern| matches(pattern, name))
         };
         let groups = asks.groups.iter().filter(|_| !self.names.is_empty());
         // Some clients accept a common name where there is no alternative name.
@@ -279,8 +275,9 @@ impl Terms {
             .cloned();
         let sans = asks.sans.iter().map(ToString::to_string);
         // A worker's client certificate needs no name, and wget would take it for that of a server.
-        let needs_name =
-            !profile.admin.is_empty() || asks.extended_usages != [Usage::ClientAuth.rfc_name()];
+        let needs_name = !profile.admin.is_empty()
+            || asks.extended_usages.is_empty()
+            || asks.extended_usages.iter().any(|usage| is_server(usage));
         let names = subject.chain(sans.filter(|name| !(needs_name && is_own(name, false))));
         names.filter(|name| !matches(name)).collect()
     }
@@ -313,11 +310,16 @@ fn may_stand_for(name: &San, other: &San) -> bool {
     other.covers(&name) || name.covers(other)
 }
 
+fn is_server(usage: &str) -> bool {
+    usage == Usage::ServerAuth.rfc_name()
+}
+
 /// Whether clients may know an API server or a Service, such as a webhook, by this name. A node chooses its own when it joins.
 fn is_of_other_server(name: &str) -> bool {
-    let third = name.split('.').nth(2).unwrap_or_default();
+    let mut labels = name.split('.').skip(2);
     // The user name of a node has colons.
-    let is_of_service = third.eq_ignore_ascii_case("svc") && !name.contains(':');
+    let is_of_service =
+        labels.any(|label| label.eq_ignore_ascii_case("svc")) && !name.contains(':');
     is_of_service
         || San::Dns(name.to_owned()).is_of_any_api_server()
         || name.parse::<IpAddr>().is_ok()
