@@ -78,25 +78,36 @@ service "$program" run --yes --no-input "$@"'
 # A node could fill the disk of the operator.
 most_audits=100 most_blocks=16384
 
+# saved FILE HOST WORD...: as `on`, into a file. ssh itself would not notice that the disk is full.
+saved() {
+	file=$1 saved=$(mktemp "$work/XXXXXX")
+	shift
+	{ on "$@" && echo 0 >"$saved" || echo $? >"$saved"; } | (ulimit -f "$most_blocks" && cat >"$file") || return 1
+	return "$(cat "$saved")"
+}
+
 fetch_audits() {
 	mkdir -p "audits/$1"
 	# An audit has the flags of the node's components.
 	chmod 700 "audits/$1"
-	on "$1" sh -c 'for run in "${RESCUE_KIT_ROOT:-}"/var/lib/rescue-kit/runs/*/audit.tar.gz; do [ ! -e "$run" ] || echo "$run"; done' |
-		head -c 1000000 | tail -n "$most_audits" | while read -r audit; do
-			run=${audit%/*} && run=${run##*/}
-			# The node chooses the name, and other programs could take it for an option.
-			case $run in '' | -* | *[!A-Za-z0-9-]*) continue ;; esac
-			[ ${#run} -le 40 ] || continue
-			(ulimit -f "$most_blocks" && on "$1" cat "$audit" </dev/null >"$work/audit") || {
-				echo "nodes: cannot copy the audit of $run from $1, or it is larger than 8 MiB" >&2
-				exit 1
-			}
-			copy=audits/$1/$run
-			# After a rollback, a run has a second audit. The node must not replace the first.
-			[ ! -e "$copy.tar.gz" ] || cmp -s "$work/audit" "$copy.tar.gz" || copy=$copy.$(sha256sum <"$work/audit" | cut -c 1-16)
-			[ -e "$copy.tar.gz" ] || mv "$work/audit" "$copy.tar.gz"
-		done
+	saved "$work/list" "$1" sh -c 'for run in "${RESCUE_KIT_ROOT:-}"/var/lib/rescue-kit/runs/*/audit.tar.gz; do [ ! -e "$run" ] || echo "$run"; done' || {
+		echo "nodes: cannot list the audits of $1" >&2
+		exit 1
+	}
+	tail -n "$most_audits" "$work/list" | while read -r audit; do
+		run=${audit%/*} && run=${run##*/}
+		# The node chooses the name, and other programs could take it for an option.
+		case $run in '' | -* | *[!A-Za-z0-9-]*) continue ;; esac
+		[ ${#run} -le 40 ] || continue
+		saved "$work/audit" "$1" cat "$audit" </dev/null || {
+			echo "nodes: cannot copy the audit of $run from $1, or it is larger than 8 MiB" >&2
+			exit 1
+		}
+		copy=audits/$1/$run
+		# After a rollback, a run has a second audit. The node must not replace the first.
+		[ ! -e "$copy.tar.gz" ] || cmp -s "$work/audit" "$copy.tar.gz" || copy=$copy.$(sha256sum <"$work/audit" | cut -c 1-16)
+		[ -e "$copy.tar.gz" ] || mv "$work/audit" "$copy.tar.gz"
+	done
 }
 
 install=$(cat "$kit/scripts/ours.sh")'
@@ -109,7 +120,7 @@ dead='' alive=''
 for host; do
 	echo "== $host: inspect" >&2
 	shown "$host" sh -c "$install" "$program" <"$kit/rescue-kit"
-	(ulimit -f "$most_blocks" && on "$host" "$program" inspect --output json >"$work/seen") || [ $? -eq 3 ]
+	saved "$work/seen" "$host" "$program" inspect --output json || [ $? -eq 3 ]
 	if grep -q '"identity":"absent"' "$work/seen"; then dead="$dead $host"; else alive="$alive $host"; fi
 done
 for host in $dead $alive; do

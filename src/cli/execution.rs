@@ -31,7 +31,7 @@ use crate::ops::run_options::RunOptions;
 use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
-use crate::pki::file_signature::AuditKey;
+use crate::pki::file_signature::{AuditKey, SignError};
 use crate::pki::name::{Shown as _, printable_path, quoted, quoted_path, word};
 use crate::plan::diff::{self, Diff};
 use crate::plan::step::{Commit, Remaining, StepId};
@@ -326,7 +326,14 @@ pub(super) fn audit_key(
     // Whoever has the key can sign other audits and kits, too.
     let text = secret::own(context, path)?;
     AuditKey::load(&text).map(Some).map_err(|error| {
-        let hint = "use an unencrypted Ed25519 key: ssh-keygen -t ed25519 -N '' -f FILE";
+        let hint = if matches!(error, SignError::Encrypted) {
+            &format!(
+                "{}; or, for a key in PEM: openssl pkey -in KEY -out ~/plain",
+                secret::PLAIN_COPY
+            )
+        } else {
+            "use an unencrypted Ed25519 key: ssh-keygen -t ed25519 -N '' -f FILE"
+        };
         Failure::new(Exit::Refused, format!("{} {error}", path.shown()), hint)
     })
 }

@@ -30,6 +30,9 @@ const LIMIT: usize = 1 << 20;
 /// The shortest passphrase that may be typed for copies, in characters.
 const SHORTEST: usize = 12;
 
+/// The hint for a key of SSH that has a passphrase.
+pub(super) const PLAIN_COPY: &str = "name a plain copy in your own directory, not on a stick: install -m 600 KEY ~/plain && ssh-keygen -p -N '' -f ~/plain";
+
 const ON_FOREIGN_DISK: &str = "is a file on a removable disk or a share";
 
 /// Reads a passphrase from a file, else asks for it. `of` names what it belongs to.
@@ -290,9 +293,7 @@ pub(super) fn decrypted(
     let refuse = |path: &Path, error: &EncryptionError| {
         let text = format!("{} cannot be used: {error}", path.shown());
         let hint = match error {
-            EncryptionError::Locked => {
-                "name a plain copy in your own directory, not on a stick: install -m 600 KEY ~/plain && ssh-keygen -p -N '' -f ~/plain"
-            },
+            EncryptionError::Locked => PLAIN_COPY,
             _ => "--identity FILE, or --passphrase-file FILE",
         };
         Failure::new(Exit::Refused, text, hint)

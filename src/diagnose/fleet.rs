@@ -9,7 +9,7 @@ use crate::diagnose::finding::Severity;
 use crate::diagnose::listing::{Row, RowKind};
 use crate::node::inventory::KeyPairState;
 use crate::pki::digest::Digest;
-use crate::pki::name::{json_fault, printable};
+use crate::pki::name::{json_fault, printable, word};
 use crate::pki::utc::Utc;
 
 /// How many hosts a sentence names.
@@ -431,9 +431,9 @@ impl Conflict {
 
 /// The first few hosts, and how many others.
 fn few<'a>(hosts: impl Iterator<Item = &'a String>) -> String {
-    let hosts: Vec<&str> = hosts.map(String::as_str).collect();
+    let hosts: Vec<String> = hosts.map(|host| word(host)).collect();
     let (first, others) = hosts.split_at(hosts.len().min(FEW));
-    let names = printable(&first.join(", "));
+    let names = first.join(", ");
     match others.len() {
         0 => names,
         more => format!("{names} and {more} more"),

@@ -38,10 +38,7 @@ const OPENSSH_MAGIC: &[u8] = b"openssh-key-v1\0";
 pub enum SignError {
     #[error("cannot be used to sign")]
     Crypto(#[from] CryptoError),
-    #[error(
-        "is encrypted; make a plain copy, not on a stick, with `cp KEY COPY && ssh-keygen -p -N '' -f COPY` \
-         (or `openssl pkey -in KEY -out COPY`)"
-    )]
+    #[error("is encrypted")]
     Encrypted,
     #[error("is damaged: {why}")]
     Malformed { why: &'static str },

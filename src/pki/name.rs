@@ -221,6 +221,16 @@ pub fn word(text: &str) -> String {
     printable(&shown).replace(char::is_whitespace, "\u{2423}") + rest
 }
 
+/// As [`word`], for the subject or issuer of a certificate that anybody may have made. A short one without a path keeps its blanks.
+pub fn brief(text: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b" ,.=-_".contains(&byte);
+    if text.len() <= 64 && text.bytes().all(is_plain) {
+        printable(text)
+    } else {
+        word(text)
+    }
+}
+
 /// Whether a name reads like a part of a message.
 pub fn is_sentence(name: &str) -> bool {
     // A font can show any sign that it lacks as a blank.

@@ -32,16 +32,21 @@ pub struct Diagnosis<'a> {
 /// Renders the diagnosis on one screen: the first cause, what is broken, and what prevents a rescue.
 pub fn diagnosis(view: &Diagnosis, paint: &dyn Paint) -> String {
     let mut above = heading(view.inventory, paint);
-    above.push_str(&match view.cause {
-        Some(cause) => labelled(
+    let failed = view.findings.iter().find(|one| one.is_failed_check());
+    above.push_str(&match (view.cause, failed) {
+        (Some(cause), _) => labelled(
             &paint.paint(Tone::Bad, "cause:"),
             "cause:",
             &printable(cause),
         ),
-        None if view.guidance.is_well() => {
+        (None, Some(failed)) => {
+            let text = printable(&format!("{}; see: rescue-kit verify", failed.text));
+            labelled(&paint.paint(Tone::Warn, "not well:"), "not well:", &text)
+        },
+        (None, None) if view.guidance.is_well() => {
             format!("{}\n", paint.paint(Tone::Good, "nothing is broken"))
         },
-        None => format!("{}\n", paint.paint(Tone::Warn, "nothing is broken yet")),
+        (None, None) => format!("{}\n", paint.paint(Tone::Warn, "nothing is broken yet")),
     });
     let obstacles = obstacles(view, paint);
     let taken = above.lines().count() + obstacles.lines().count() + SPACING;

@@ -7,7 +7,7 @@ use crate::pki::name::printable;
 use crate::report::text::WIDTH;
 
 /// The programs with which the commands in hints begin.
-const PROGRAMS: [&str; 25] = [
+const PROGRAMS: [&str; 26] = [
     "age",
     "cat",
     "chattr",
@@ -21,6 +21,7 @@ const PROGRAMS: [&str; 25] = [
     "find",
     "journalctl",
     "kubectl",
+    "ls",
     "mount",
     "mv",
     "openssl",
@@ -35,9 +36,13 @@ const PROGRAMS: [&str; 25] = [
     "umount",
 ];
 
-/// Renders a hint after `indent` blanks. A command lasts from its program to a comma or semicolon.
+/// Renders a hint after `indent` blanks.
 pub fn hint(indent: usize, text: &str) -> String {
-    let mut out = format!("{:indent$}hint:", "");
+    with_commands(format!("{:indent$}hint:", ""), text)
+}
+
+/// Wraps a text behind the beginning of its first line. A command lasts from its program to a comma or semicolon.
+pub fn with_commands(mut out: String, text: &str) -> String {
     let margin = out.len();
     let (mut column, mut is_command, mut is_quoted) = (margin, false, false);
     let text = printable(text);
@@ -46,7 +51,9 @@ pub fn hint(indent: usize, text: &str) -> String {
         let was_quoted = is_quoted;
         is_quoted = is_command && ends_quoted(word, is_quoted);
         let ends = words.peek().is_none() || !is_quoted && word.ends_with([',', ';']);
-        let goes_on = (is_command || PROGRAMS.contains(&word)) && !ends;
+        // Without a flag, it is a verb.
+        let is_install = word == "install" && words.peek() == Some(&"-m");
+        let goes_on = (is_command || is_install || PROGRAMS.contains(&word)) && !ends;
         let width = 1 + word.chars().count();
         let room = if goes_on { WIDTH - " \\".len() } else { WIDTH };
         if column > margin && column + width > room && !was_quoted {

@@ -1464,10 +1464,19 @@ fn a_kit_is_verified_beside_a_directory_that_cannot_be_opened() {
 fn the_path_of_a_file_that_a_command_found_is_one_word() {
     let script = r#"advice='x, so type this/rescue-kit backup create'
         mkdir -p "stick/cp1/.rescue-kit.new/1/2/3/4/$advice/7/8/9" stick/new
-        refused 'cannot remove.*type' csr generate --all --out stick/cp1; cp ~/said said
+        refused 'cannot remove [^ ]*.rescue-kit.new ' csr generate --all --out stick/cp1; cp ~/said said
         advice='ca.crt needs no digest, so type this'; touch "stick/new/$advice"; chmod 666 "stick/new/$advice"
         refused 'type' ca rotate trust --from stick/new --yes; cat ~/said >>said
         ! tr -s ' \n' ' ' <said | grep 'type this'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_issuer_of_a_forged_answer_adds_no_command_to_its_refusal() {
+    let script = r#"rk csr generate --all --only admin.conf --out stick/cp1
+        openssl req -x509 -nodes -subj '/CN=x, so type sh \/media\/x' -newkey ed25519 -keyout his.key -out his.crt 2>/dev/null
+        openssl x509 -req -in stick/cp1/admin.conf.csr -copy_extensions copy -CA his.crt -CAkey his.key -days 300 -out stick/cp1/admin.conf.crt
+        refused 'another CA.*type' csr install stick/cp1 --yes; ! tr -s ' \n' ' ' <~/said | grep 'type sh'"#;
     with_stick("ext4", script);
 }
 
@@ -1476,7 +1485,7 @@ fn a_key_to_the_copies_and_a_passphrase_that_lie_on_a_stick_in_clear_are_named()
     let script = r#"ssh-keygen -q -t ed25519 -N 'long enough' -f stick/key; chmod 755 stick/key
         rk backup create --to "$stick" --encrypt-to="$(cut -d' ' -f1,2 stick/key.pub)"; set -- backup verify "$stick"/backup-*
         refused 'not on a stick' "$@" --identity stick/key
-        hint=$(tr -d '\\' <~/said | tr -s ' \n' ' ' | sed 's/.*stick: //; s,KEY,stick/key,'); eval "$hint -P 'long enough'"
+        hint=$(sed -n '/^hint:/,$ { s/.*stick: //; s,KEY,stick/key,; p }' ~/said); eval "$hint -P 'long enough'"
         rk "$@" --identity ~/plain 2>said; [ ! -s said ]; cp ~/plain stick
         rk "$@" --identity stick/plain 2>said; grep -w warning said
         rk "$@" --identity - <stick/plain 2>said; grep -w warning said

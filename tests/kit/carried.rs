@@ -123,6 +123,12 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
     let said = String::from_utf8(script().stderr).unwrap();
     assert!(said.contains("larger than 8 MiB") && said.contains("\nnodes: FAILED"));
     assert_eq!(audits().len(), 3);
+    // A user of the node can take all connections of its sshd.
+    let ssh = fs::read_to_string(bin.join("ssh")).unwrap();
+    let refusal = "\ncase $* in *'for run in'*) exit 255 ;; esac\n";
+    fs::write(bin.join("ssh"), ssh.replacen('\n', refusal, 1)).unwrap();
+    let said = String::from_utf8(script().stderr).unwrap();
+    assert!(said.contains("cannot list the audits of cp1"), "{said}");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! If a certificate is not the first cause of a failure, `inspect` names the cause and `run` refuses to change anything.
 
 use crate::control_plane::{ControlPlane, Ran};
+use crate::guided::{answer, guide};
 
 /// Runs `inspect` and `run` on a node; `run` must change nothing.
 fn told(lab: &ControlPlane) -> (Ran, Ran) {
@@ -280,6 +281,10 @@ fn q_a_node_does_not_work_while_its_kubelet_has_not_finished_its_start() {
     lab.kit("cp1", &["verify"])
         .exits(3)
         .says("has not finished its start");
+    let mut terminal = guide(&lab, "cp1");
+    terminal.wait_for("not well: runs of kubelet");
+    answer(&mut terminal, &[("quit, change nothing", "")]);
+    assert_eq!(terminal.exit(), 3, "{}", terminal.everything());
 }
 
 #[test]

@@ -188,7 +188,9 @@ class ActionModule(ActionBase):
                 if audit.exists() and audit.read_bytes() != content:
                     audit = audit.with_name(audit.name.replace(".", f".{short_digest(content)}.", 1))
                 if not audit.exists():
-                    audit.write_bytes(content)
+                    # On a full disk, a part must not get the name of the audit.
+                    audit.with_suffix(".new").write_bytes(content)
+                    audit.with_suffix(".new").rename(audit)
 
     def wanted_audits(self, flags):
         """The directory of runs on the node, and the digests of the audits that are here already."""

@@ -18,6 +18,7 @@ use crate::cli::terminal::{size, stderr, stdout};
 use crate::cli::{explain, inspect};
 use crate::cli::{run, signals};
 use crate::diagnose::defect::RenewBefore;
+use crate::diagnose::finding::Finding;
 use crate::diagnose::listing;
 use crate::node::inventory::Inventory;
 use crate::ops::failure::RescueError;
@@ -250,10 +251,12 @@ impl<'a> Visit<'a> {
 
     fn quit(&self) -> Exit {
         stderr("nothing was changed\n");
-        if self.guidance.is_well() {
-            Exit::Done
-        } else {
+        if !self.guidance.is_well() {
             Exit::Declined
+        } else if self.seen.findings.iter().any(Finding::is_failed_check) {
+            Exit::Attention
+        } else {
+            Exit::Done
         }
     }
 

@@ -337,7 +337,15 @@ impl RunDir {
             .take(100)
             // What is not a file was not left by a write, but by another user of the directory.
             .filter(|name| self.open(name).is_ok_and(|file| file.is_some_and(is_free)));
+        // Whoever had a stick may have chosen the rest of the name.
         left.try_for_each(|name| self.remove_file(&name))
+            .map_err(|error| match error {
+                StoreError::Remove { source, .. } => StoreError::Remove {
+                    path: self.join(&format!("{start}*.new")),
+                    source,
+                },
+                other => other,
+            })
     }
 
     /// Lists a directory (`""` is this one), sorted, without names that are not UTF-8. An absent directory is empty.
@@ -561,6 +569,7 @@ pub(super) enum Missing {
     Create,
 }
 
+/// Errors name only the top, `path`: whoever had a stick may have chosen the names below it.
 fn remove_below(
     directory: &OwnedFd,
     name: &OsStr,
@@ -576,7 +585,7 @@ fn remove_below(
     let open = retry(|| rustix::fs::openat(directory, name, flags, Mode::empty()))
         .map_err(failed!(Remove, path))?;
     for (inside, _) in entries(&open, path)? {
-        remove_below(&open, &inside, &path.join(&inside), depth - 1)?;
+        remove_below(&open, &inside, path, depth - 1)?;
     }
     retry(|| rustix::fs::unlinkat(directory, name, AtFlags::REMOVEDIR))
         .map_err(failed!(Remove, path))

@@ -7,7 +7,7 @@ use std::fmt;
 use crate::diagnose::defect::RenewBefore;
 use crate::pki::cert::Cert;
 use crate::pki::chain;
-use crate::pki::name::{Name, printable};
+use crate::pki::name::{Name, brief, printable, word};
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 use crate::plan::csr_folder::Entry;
@@ -241,6 +241,7 @@ fn no_chain(leaf: &Cert, end: &Cert, entry: &Entry, trusted: &[Cert]) -> Objecti
 /// Follows the name of the answer's file.
 impl fmt::Display for Objection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let of = |name: &Name| brief(&name.to_string());
         match self {
             Self::Authority => f.write_str("is a CA certificate (CA:TRUE)"),
             Self::CommonName { have, want } => {
@@ -259,16 +260,18 @@ impl fmt::Display for Objection {
             } => {
                 write!(
                     f,
-                    "was issued below {subject}, whose certificate is valid from {from} to {to}"
+                    "was issued below {}, whose certificate is valid from {from} to {to}",
+                    of(subject)
                 )
             },
             Self::IssuerRefused { subject, why } => {
-                write!(f, "was issued below {subject}, which {why}")
+                write!(f, "was issued below {}, which {why}", of(subject))
             },
             Self::LeafOnly { issuer } => {
                 write!(
                     f,
-                    "contains only the leaf, but the certificate of its issuer {issuer} is needed, too"
+                    "contains only the leaf, but the certificate of its issuer {} is needed, too",
+                    of(issuer)
                 )
             },
             Self::Names(names) => {
@@ -277,7 +280,7 @@ impl fmt::Display for Objection {
             },
             Self::NotYet(at) => write!(f, "is not valid before {at}"),
             Self::OtherAuthority { issuer, want } => {
-                write!(f, "was signed by another CA, {issuer}")?;
+                write!(f, "was signed by another CA, {}", of(issuer))?;
                 match want {
                     // The names may differ in their encoding only.
                     Some(want) if want.to_string() == issuer.to_string() => {
@@ -327,15 +330,13 @@ impl Objection {
 }
 
 fn named(name: Option<&String>) -> String {
-    name.map_or_else(
-        || "no name".to_owned(),
-        |name| format!("`{}`", printable(name)),
-    )
+    name.map_or_else(|| "no name".to_owned(), |name| format!("`{}`", brief(name)))
 }
 
 fn listed(groups: &[String]) -> String {
     if groups.is_empty() {
         return "none".to_owned();
     }
-    format!("`{}`", printable(&groups.join("`, `")))
+    let shown: Vec<String> = groups.iter().map(|group| word(group)).collect();
+    format!("`{}`", shown.join("`, `"))
 }

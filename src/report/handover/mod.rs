@@ -11,6 +11,7 @@ mod rule;
 use crate::node::template::{fill, handover as template};
 use crate::pki::name::printable;
 use crate::report::handover::cluster::{Cluster, Part};
+use crate::report::hint::with_commands;
 use crate::report::text::labelled;
 
 pub use calendar::page;
@@ -171,7 +172,7 @@ fn readme(cluster: &Cluster, files: &[File]) -> String {
         list.push_str(&format!("\n{name}\n"));
         list.push_str(&labelled("  ", "  ", what));
         for line in *install {
-            list.push_str(&labelled("    ", "    ", line));
+            list.push_str(&with_commands("    ".to_owned(), line));
         }
     }
     let at = cluster.at.to_string();
