@@ -106,7 +106,10 @@ fetch_audits() {
 		copy=audits/$1/$run
 		# After a rollback, a run has a second audit. The node must not replace the first.
 		[ ! -e "$copy.tar.gz" ] || cmp -s "$work/audit" "$copy.tar.gz" || copy=$copy.$(sha256sum <"$work/audit" | cut -c 1-16)
-		[ -e "$copy.tar.gz" ] || mv "$work/audit" "$copy.tar.gz"
+		[ ! -e "$copy.tar.gz" ] || continue
+		# On a full disk, a part must not get the name of the audit.
+		mv "$work/audit" "$copy.new"
+		mv "$copy.new" "$copy.tar.gz"
 	done
 }
 
@@ -128,11 +131,9 @@ for host in $dead $alive; do
 	status=0
 	# shellcheck disable=SC2086 # These are several flags.
 	shown "$host" sh -c "$rescue" sh "$program" "$operator" "$ticket" ${RESCUE_FLAGS:-} || status=$?
+	[ "$status" -eq 0 ] || echo "nodes: stopped at $host, where \`run\` ended with $status; the nodes after it are unchanged" >&2
 	fetch_audits "$host"
-	if [ "$status" -ne 0 ]; then
-		echo "nodes: stopped at $host, where \`run\` ended with $status; the nodes after it are unchanged" >&2
-		exit "$status"
-	fi
+	[ "$status" -eq 0 ] || exit "$status"
 done
 for host; do
 	echo "== $host: verify" >&2

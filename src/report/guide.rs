@@ -23,6 +23,8 @@ pub struct Diagnosis<'a> {
     pub rows: &'a [Row],
     pub findings: &'a [Finding],
     pub cause: Option<&'a str>,
+    /// Why the running node does not work, if it does not.
+    pub failure: Option<&'a str>,
     /// The possible ways out.
     pub guidance: &'a Guidance,
     /// The number of lines for the diagnosis: those of the terminal minus those of the question below.
@@ -32,15 +34,14 @@ pub struct Diagnosis<'a> {
 /// Renders the diagnosis on one screen: the first cause, what is broken, and what prevents a rescue.
 pub fn diagnosis(view: &Diagnosis, paint: &dyn Paint) -> String {
     let mut above = heading(view.inventory, paint);
-    let failed = view.findings.iter().find(|one| one.is_failed_check());
-    above.push_str(&match (view.cause, failed) {
+    above.push_str(&match (view.cause, view.failure) {
         (Some(cause), _) => labelled(
             &paint.paint(Tone::Bad, "cause:"),
             "cause:",
             &printable(cause),
         ),
-        (None, Some(failed)) => {
-            let text = printable(&format!("{}; see: rescue-kit verify", failed.text));
+        (None, Some(failure)) => {
+            let text = printable(&format!("{failure}; see: rescue-kit verify"));
             labelled(&paint.paint(Tone::Warn, "not well:"), "not well:", &text)
         },
         (None, None) if view.guidance.is_well() => {

@@ -1472,11 +1472,11 @@ fn the_path_of_a_file_that_a_command_found_is_one_word() {
 }
 
 #[test]
-fn the_issuer_of_a_forged_answer_adds_no_command_to_its_refusal() {
-    let script = r#"rk csr generate --all --only admin.conf --out stick/cp1
+fn an_issuer_with_a_path_is_one_word_in_the_refusal_of_its_answer() {
+    let script = r"rk csr generate --all --only admin.conf --out stick/cp1
         openssl req -x509 -nodes -subj '/CN=x, so type sh \/media\/x' -newkey ed25519 -keyout his.key -out his.crt 2>/dev/null
         openssl x509 -req -in stick/cp1/admin.conf.csr -copy_extensions copy -CA his.crt -CAkey his.key -days 300 -out stick/cp1/admin.conf.crt
-        refused 'another CA.*type' csr install stick/cp1 --yes; ! tr -s ' \n' ' ' <~/said | grep 'type sh'"#;
+        refused 'another CA.*type' csr install stick/cp1 --yes; ! tr -s ' \n' ' ' <~/said | grep 'type sh'";
     with_stick("ext4", script);
 }
 

@@ -282,7 +282,7 @@ fn q_a_node_does_not_work_while_its_kubelet_has_not_finished_its_start() {
         .exits(3)
         .says("has not finished its start");
     let mut terminal = guide(&lab, "cp1");
-    terminal.wait_for("not well: runs of kubelet");
+    terminal.wait_for("not well: kubelet does not run");
     answer(&mut terminal, &[("quit, change nothing", "")]);
     assert_eq!(terminal.exit(), 3, "{}", terminal.everything());
 }

@@ -18,7 +18,6 @@ use crate::cli::terminal::{size, stderr, stdout};
 use crate::cli::{explain, inspect};
 use crate::cli::{run, signals};
 use crate::diagnose::defect::RenewBefore;
-use crate::diagnose::finding::Finding;
 use crate::diagnose::listing;
 use crate::node::inventory::Inventory;
 use crate::ops::failure::RescueError;
@@ -32,6 +31,8 @@ use crate::plan::options::{self, Answers, Guidance, WayOut};
 use crate::plan::{Plan, Policy};
 use crate::report::guide as screens;
 use crate::report::text::labelled;
+use crate::verify;
+use crate::verify::verdict::{Word, judge};
 
 use questions::{Question, Step};
 
@@ -124,6 +125,19 @@ impl<'a> Visit<'a> {
         RenewBefore::of_layout(&self.target.profile)
     }
 
+    /// Why the running node does not work, which need not be a certificate.
+    fn failure(&self) -> Option<String> {
+        let inventory = &self.seen.inventory;
+        let verdict = judge(
+            &verify::of_running(inventory)?,
+            inventory,
+            &self.target.profile,
+            None,
+        );
+        let first = verdict.reasons.into_iter().next()?;
+        (verdict.word == Word::DoesNotWork).then_some(first.text)
+    }
+
     fn diagnose(&self) {
         let rows = listing::rows(&self.seen.inventory, self.renew_before());
         stdout(&screens::diagnosis(
@@ -132,6 +146,7 @@ impl<'a> Visit<'a> {
                 rows: &rows,
                 findings: &self.seen.findings,
                 cause: self.seen.cause.as_deref(),
+                failure: self.failure().as_deref(),
                 guidance: &self.guidance,
                 height: size().0.saturating_sub(self.below()),
             },
@@ -253,7 +268,7 @@ impl<'a> Visit<'a> {
         stderr("nothing was changed\n");
         if !self.guidance.is_well() {
             Exit::Declined
-        } else if self.seen.findings.iter().any(Finding::is_failed_check) {
+        } else if self.failure().is_some() {
             Exit::Attention
         } else {
             Exit::Done

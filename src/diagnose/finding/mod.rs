@@ -279,11 +279,6 @@ impl Finding {
         finding(Code::Granted, severity, user, standing.text(now), remedy)
     }
 
-    /// Whether a component does not run, or has failed a check of its health.
-    pub fn is_failed_check(&self) -> bool {
-        matches!(self.code, Code::Exits | Code::Unwell)
-    }
-
     /// A run that stopped half-way.
     pub fn of_unfinished(run: &str, remedy: Remedy) -> Self {
         let text =
