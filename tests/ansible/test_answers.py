@@ -93,7 +93,7 @@ class AnswersOfNodes(unittest.TestCase):
         with tempfile.TemporaryDirectory() as directory:
             prepare = f"mkdir -p in/work; cd in; echo key | tee stdin >work/ca.key; echo : >command; exec sh {rescue_kit.ON_NODE.resolve()} session ''"
             ran = subprocess.run(["sh", "-ec", prepare], cwd=directory, check=False, capture_output=True)
-        self.assertEqual((ran.returncode, set(rescue_kit.unpacked(ran.stdout))), (1, {"command", "start"}))
+        self.assertEqual((ran.returncode, set(rescue_kit.unpacked(ran.stdout))), (1, {"all-audits", "command", "start"}))
 
     def test_only_new_audits_are_written(self):
         with tempfile.TemporaryDirectory() as audits:
