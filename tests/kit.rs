@@ -176,7 +176,7 @@ fn the_commands_in_contents_txt_work_with_the_files_of_the_kit() {
     assert_eq!(commands.len(), 2, "{commands:?}");
     for command in commands {
         let command = command.replace("rescue-kit kit", &format!("{BINARY} kit"));
-        let command = command.replace("~/stick-key.pub", "signer.pub");
+        let command = command.replace("~/stick-key.pub", &bench.text("key.pub"));
         other("sh", &["-ec", &command], &kit).exits(0);
     }
     for name in names {
