@@ -281,7 +281,7 @@ impl Signing<'_> {
             Some(only) if folder.is_empty() && self.nodes.len() == 1 => Ok(Some(only)),
             Some(_) => self.nodes.get(folder).map(|node| Some(&**node)).ok_or((
                 "is in a folder that has not the name of a given node",
-                "name the folder like its node, and the node: --node NAME; if it is of none, delete it with its certificates",
+                "name the folder like its node, and the node: --node NAME; if no node of yours made it, delete it with its certificates",
             )),
         }
     }
