@@ -117,12 +117,13 @@ install=$(cat "$kit/scripts/ours.sh")'
 above=$(dirname "$0")
 closed "$above" ||
 	{ echo "$above is missing, or another user could exchange $0; name another place: RESCUE_KIT_PATH" >&2; exit 5; }
-put "$0"'
+put "$0" "$1"'
+digest=$(sha256sum <"$kit/rescue-kit")
 
 dead='' alive=''
 for host; do
 	echo "== $host: inspect" >&2
-	shown "$host" sh -c "$install" "$program" <"$kit/rescue-kit"
+	shown "$host" sh -c "$install" "$program" "${digest%% *}" <"$kit/rescue-kit"
 	saved "$work/seen" "$host" "$program" inspect --output json || [ $? -eq 3 ]
 	if grep -q '"identity":"absent"' "$work/seen"; then dead="$dead $host"; else alive="$alive $host"; fi
 done

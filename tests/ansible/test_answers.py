@@ -157,6 +157,19 @@ class AnswersOfNodes(unittest.TestCase):
             self.assertEqual((program.is_symlink(), program.read_bytes()), (False, pathlib.Path(__file__).read_bytes()))
             self.assertEqual(list(his.iterdir()), [])
 
+    def test_a_part_of_the_program_replaces_none(self):
+        with tempfile.TemporaryDirectory() as directory:
+            program = pathlib.Path(directory, "rescue-kit")
+            program.write_text("whole")
+
+            def shell(line, stdin):
+                ran = subprocess.run(["sh", "-c", line], input=stdin[:-1], check=False, capture_output=True)
+                return {"rc": ran.returncode, "stderr": ran.stderr.decode()}
+
+            with self.assertRaisesRegex(AnsibleActionFail, "arrived damaged"):
+                rescue_kit.ActionModule.install(mock.Mock(options={"binary": __file__, "path": str(program)}, shell=shell))
+            self.assertEqual([file.read_text() for file in program.parent.iterdir()], ["whole"])
+
     def test_what_drop_leaves_open_is_shown(self):
         left = {"stdout": b'{"next": [{"consumer": "ca", "why": "watches go on:", "command": "restart"}]}', "stderr": b""}
         self.assertEqual(rescue_kit.ended("ca rotate drop", 0, left)["warnings"], ["ca: watches go on: restart"])

@@ -21,11 +21,12 @@ closed() {
 	ours "$1" && real=$(cd "$1" && pwd -P) && ours "$real"
 }
 
-# put PATH: writes stdin to a program in such a directory. `mktemp` makes a file that no default ACL opens to others, and `mv` would move it
-# into a directory that a link leads to.
+# put PATH SHA256: writes stdin to a program in such a directory, unless a lost connection has cut it short. `mktemp` makes a file that no
+# default ACL opens to others, and `mv` would move it into a directory that a link leads to.
 put() {
 	new=$(mktemp "$1.XXXXXX") || return
-	cat >"$new" && chmod 755 "$new" && { [ ! -L "$1" ] && [ ! -d "$1" ] || rm "$1"; } && mv "$new" "$1" && return
+	cat >"$new" && { [ "$(sha256sum <"$new")" = "$2  -" ] || { echo 'the program arrived damaged' >&2 && false; }; } &&
+		chmod 755 "$new" && { [ ! -L "$1" ] && [ ! -d "$1" ] || rm "$1"; } && mv "$new" "$1" && return
 	rm -f "$new"
 	return 1
 }

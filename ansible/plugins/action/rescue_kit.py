@@ -129,8 +129,8 @@ class ActionModule(ActionBase):
 
     def install(self):
         """Copies the program to the node."""
-        path = self.options["path"]
-        copied = self.shell(f"{OURS.read_text()}put {shlex.quote(path)}", pathlib.Path(self.options["binary"]).read_bytes())
+        path, program = self.options["path"], pathlib.Path(self.options["binary"]).read_bytes()
+        copied = self.shell(f"{OURS.read_text()}put {shlex.quote(path)} {hashlib.sha256(program).hexdigest()}", program)
         if copied["rc"]:
             raise AnsibleActionFail(f"cannot copy the program to {path}: {last_line(copied['stderr'])}; name another place with `path`")
         self.is_installed = True
