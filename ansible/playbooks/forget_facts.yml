@@ -50,12 +50,15 @@
       ansible.builtin.assert:
         that: rescue_kit_misnamed | length == 0
         fail_msg: >-
-          the rescue_kit_node of {{ rescue_kit_misnamed | join(', ') }} is that of another worker, or no text; in hosts.ini, write
+          the rescue_kit_node of {{ rescue_kit_misnamed | join(', ') }} is that of another host, or no text; in hosts.ini, write
           rescue_kit_node='"NAME"'
         quiet: true
       vars:
         rescue_kit_misnamed: >-
           {%- set taken, found = {}, [] -%}
+          {%- for host in groups.control_planes | default([]) if host not in groups.given_up | default([]) -%}
+          {%- set _ = taken.update({host: host, hostvars[host].rescue_kit_node | default(host) | string: host}) -%}
+          {%- endfor -%}
           {%- for host in groups.workers | default([]) if host in ansible_play_hosts_all and host not in groups.given_up | default([]) -%}
           {%- set name = hostvars[host].rescue_kit_node | default(host) -%}
           {%- set _ = found.append(host) if name is not string or name in taken else taken.update({name: host}) -%}

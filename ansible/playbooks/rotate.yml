@@ -56,6 +56,36 @@
           hand, with etcd-ca.crt from a control plane, and its key only where the former one is
         quiet: true
 
+    - name: Read the new keys
+      rescue_kit.node.rescue_kit:
+        command: ca rotate
+        binary: "{{ rescue_kit_first_binary }}"
+        path: "{{ rescue_kit_first_path }}"
+        fetch: "{{ rescue_kit_new }}"
+      delegate_to: "{{ rescue_kit_first }}"
+      run_once: true
+      no_log: true
+      register: rescue_kit_keys
+      ignore_errors: true
+
+    # `no_log` hides the message, too.
+    - name: Require that the new keys were read
+      ansible.builtin.fail:
+        msg: "{{ rescue_kit_first }}: {{ rescue_kit_keys.msg }}"
+      when: rescue_kit_keys is failed
+
+    # They may be old, or have leaked. They also exist if the answer of `begin` was lost.
+    - name: Require that there are no new keys yet
+      ansible.builtin.assert:
+        that: rescue_kit_keys.files | length == 0
+        fail_msg: >-
+          {{ rescue_kit_new }} on {{ rescue_kit_first }} has new keys already ({{ rescue_kit_public | sort | join(', ') }}): if they are
+          of this rotation, go on with the phase `trust`. If they are of one that has ended, or no node has done `trust` and you want
+          others, delete that directory first
+        quiet: true
+      run_once: true
+      when: rescue_kit_phase == 'begin'
+
     - name: Create the new keys
       rescue_kit.node.rescue_kit:
         command: "{{ rescue_kit_rotate }} rotate begin --out {{ rescue_kit_new }}"
@@ -72,25 +102,6 @@
         msg: "{{ rescue_kit_begun.stderr | trim }}"
       run_once: true
       when: rescue_kit_begun.stderr | default('') | trim | length > 0
-
-    - name: Read the new keys
-      rescue_kit.node.rescue_kit:
-        command: ca rotate
-        binary: "{{ rescue_kit_first_binary }}"
-        path: "{{ rescue_kit_first_path }}"
-        fetch: "{{ rescue_kit_new }}"
-      delegate_to: "{{ rescue_kit_first }}"
-      run_once: true
-      no_log: true
-      register: rescue_kit_keys
-      ignore_errors: true
-      when: rescue_kit_phase != 'begin'
-
-    # `no_log` hides the message, too.
-    - name: Require that the new keys were read
-      ansible.builtin.fail:
-        msg: "{{ rescue_kit_first }}: {{ rescue_kit_keys.msg }}"
-      when: rescue_kit_keys is failed
 
     # A worker chooses its name and its address, which can be those of a machine of another cluster.
     - name: Require that every node has a CA of this cluster

@@ -52,6 +52,7 @@ class Names(unittest.TestCase):
             ("cp1.yml", "give cp1.yml another name"),
             ("w1 rescue_kit_node=0x65", "the rescue_kit_node of w1 is"),
             ("w1\nw2 rescue_kit_node=w1", "the rescue_kit_node of w2 is"),
+            ("w1 rescue_kit_node=cp1", "the rescue_kit_node of w1 is"),
             ("w1 rescue_kit_signer=w1", "rescue_kit_signer must be in control_planes"),
         ):
             with self.subTest(name), tempfile.TemporaryDirectory() as home:
@@ -79,6 +80,13 @@ class Rotation(unittest.TestCase):
         said = self.trust("Read the new keys", {"rescue_kit_binary": "/missing"})
         self.assertIn("cp1: cannot read /missing", said)
         self.assertNotIn("Require that every node has a CA", said)
+
+    def test_a_repeated_begin_names_the_next_phase_and_no_key(self):
+        known = {"rescue_kit_phase": "begin", "rescue_kit_keys": {"files": {"ca.crt": "public", "ca.key": "closed"}}}
+        said = self.trust("Require that there are no new keys yet", known)
+        self.assertIn("has new keys already (ca.crt): if they are of this rotation, go on with the phase `trust`", said)
+        self.assertNotIn("closed", said)
+        self.assertNotIn("Create the new keys", said)
 
     def trust(self, task, known):
         """What the phase `trust` prints from this task on."""

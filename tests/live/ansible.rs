@@ -332,6 +332,9 @@ fn a_new_ca_reaches_all_nodes_in_phases() {
     let ca = |node| lab.fingerprint(node, "/etc/kubernetes/pki/ca.crt");
     let former = ca("cp1");
     controller.rotate("begin", &[]).exits(0);
+    let again = controller.rotate("begin", &[]);
+    again.exits(2);
+    again.0.says("go on with the phase `trust`");
     let key = lab.shell("cp1", "sed -n 2p /var/lib/rescue-kit/rotation/ca/ca.key");
     controller.rotate("trust", &["--limit", "!w1"]).exits(0);
 
