@@ -297,7 +297,11 @@ fn only_an_existing_kit_is_replaced_and_only_with_again() {
     let (digest, same) = sums.lines().next().unwrap().split_once("  ").unwrap();
     fs::copy(kit.join(same), kit.join("man/former.1")).unwrap();
     let digest = digest.to_owned();
-    for name in ["man/former.1", "../precious", "w2"] {
+    let backups = ["backup.tar.gz", "notes.txt", "man/backup.tar.gz", "w2/w2.1"];
+    for name in backups {
+        fs::copy(kit.join(same), kit.join(name)).unwrap();
+    }
+    for name in [&["man/former.1", "../precious", "w2"][..], &backups].concat() {
         sums.push_str(&format!("{digest}  {name}\n"));
     }
     fs::write(kit.join("SHA256SUMS"), sums).unwrap();
@@ -309,6 +313,7 @@ fn only_an_existing_kit_is_replaced_and_only_with_again() {
     assert!(!kit.join("man/former.1").exists() && !kit.join("signer.pub").exists());
     assert!(bench.path("precious").exists() && kit.join("w2").exists());
     assert_eq!(fs::read(kit.join("w1.csr")).unwrap(), b"mine");
+    assert!(backups.iter().all(|name| kit.join(name).exists()));
     bench
         .verify("kit", &[])
         .exits(3)
