@@ -140,7 +140,7 @@ pub fn inventory(bytes: &[u8]) {
     let findings = finding::findings(&inventory, &profile, renew_before);
     let rows = listing::rows(&inventory, renew_before);
     let cause = finding::cause(&findings, &profile);
-    text::inspection(&inventory, &rows, &findings, cause.as_deref(), &Plain);
+    text::inspection(&inventory, &rows, &findings, cause.as_deref(), None, &Plain);
     prometheus::metrics(&inventory, &findings, renew_before);
     verify::verify(&inventory);
     if let Ok(plan) = plan::plan(&inventory, &profile, &Policy::default()) {

@@ -187,6 +187,7 @@ fn show(context: &Context, when: &str, seen: &Inspection) {
         &listing::rows(&seen.inventory, RenewBefore::USUAL),
         &[],
         seen.cause.as_deref(),
+        seen.failure.as_deref(),
         &context.painter,
     ));
 }

@@ -233,9 +233,9 @@ impl EndsProgram for KitError {
             Self::Dynamic => Ending::refused(
                 "scripts/build-static; then: target/static/rescue-kit kit build --out DIR",
             ),
-            Self::Half { .. } => {
-                Ending::stuck("correct the cause, then: rescue-kit kit build --again")
-            },
+            Self::Half { .. } => Ending::stuck(
+                "correct the cause, then repeat your command: rescue-kit kit build --again --out DIR",
+            ),
             Self::Kit(_) => Ending::refused("replace it: --again"),
             Self::Left { .. } => Ending::stuck("delete the directory and use another stick"),
             Self::NoKit(_) => Ending::unchanged(

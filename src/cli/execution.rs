@@ -20,7 +20,7 @@ use crate::cli::terminal::question::InputClosed;
 use crate::cli::terminal::question::Reply;
 use crate::cli::terminal::{stderr, stdout, warning};
 use crate::host::clock::Stopwatch;
-use crate::node::inventory::Inventory;
+use crate::node::inventory::{Inventory, Scope};
 use crate::node::live_state::{Check, Outcome};
 use crate::node::location::Place;
 use crate::node::profile::builtin;
@@ -37,7 +37,7 @@ use crate::plan::diff::{self, Diff};
 use crate::plan::step::{Commit, Remaining, StepId};
 use crate::plan::{Plan, Policy};
 use crate::report::{self, text};
-use crate::verify::verdict::{Verdict, Word, judge};
+use crate::verify::verdict::{Verdict, Word, judge, of_running};
 use crate::verify::{self, Verification};
 
 const WITHOUT_KEY: &str = "repeat the command without --sign-key and RESCUE_KIT_SIGN_KEY; for a new run, you can keep the records outside of the copy with an absolute --state-dir";
@@ -146,23 +146,27 @@ fn without_run(
 ) -> Exit {
     let fails =
         |check: &Check| matches!(check.outcome, Outcome::Fail(_)) && is_asked(&check.subject);
-    let of_copy = || Some(verify::verify(inventory)).filter(|seen| seen.checks.iter().any(fails));
-    let seen = verify::of_running(inventory).or_else(of_copy);
-    let verdict = seen.map(|seen| judge(&seen, inventory, &target.profile, None));
+    let verdict = of_running(inventory, &target.profile).or_else(|| {
+        let seen = verify::verify(inventory);
+        let is_broken = seen.checks.iter().any(fails);
+        is_broken.then(|| judge(&seen, inventory, &target.profile, None))
+    });
     // Then nobody knows whether a component still has to be restarted.
     let is_hidden = inventory
         .live
         .iter()
         .any(|live| live.hiding().next().is_some());
-    let broken = verdict.filter(|verdict| verdict.word == Word::DoesNotWork || is_hidden);
+    let is_broken = |verdict: &Verdict| verdict.word == Word::DoesNotWork || is_hidden;
+    // A node that waits for a quorum says so, but succeeds: the next node must begin.
+    let said = verdict.filter(|verdict| is_broken(verdict) || verdict.scope == Scope::Local);
     if context.json() {
         let payload = Report {
-            verdict: broken.as_ref(),
+            verdict: said.as_ref(),
             next: remaining.to_vec(),
             ..Report::default()
         };
         context.answer("run", Some(inventory), changed, payload);
-    } else if !context.global.quiet || broken.is_some() || !remaining.is_empty() {
+    } else if !context.global.quiet || said.is_some() || !remaining.is_empty() {
         let paint = &context.painter;
         stdout(if changed {
             "nothing else to do\n"
@@ -170,11 +174,11 @@ fn without_run(
             "nothing to do\n"
         });
         stdout(&text::remaining(remaining, inventory.scope, paint));
-        if let Some(verdict) = &broken {
+        if let Some(verdict) = &said {
             stdout(&format!("\n{}", report::verdict::verdict(verdict, paint)));
         }
     }
-    if broken.is_some() {
+    if said.as_ref().is_some_and(is_broken) {
         Exit::Attention
     } else {
         Exit::Done

@@ -49,7 +49,7 @@ pub(super) fn inspect(
             inventory: &seen.inventory,
             rows: &rows(),
             findings: &seen.findings,
-            cause,
+            cause: cause.or(seen.failure.as_deref()),
             version: env!("CARGO_PKG_VERSION"),
         })),
         Output::Prometheus => document(&metrics(&seen.findings)),
@@ -99,6 +99,7 @@ pub(super) fn page(context: &Context, seen: &Inspection, renew_before: RenewBefo
         &listing::rows(&seen.inventory, renew_before),
         &seen.findings,
         seen.cause.as_deref(),
+        seen.failure.as_deref(),
         &context.painter,
     );
     let has_hint = |finding: &Finding| finding.remedy != Remedy::Nothing;

@@ -31,7 +31,7 @@ const LIMIT: usize = 1 << 20;
 const SHORTEST: usize = 12;
 
 /// The hint for a key of SSH that has a passphrase.
-pub(super) const PLAIN_COPY: &str = "name a plain copy in your own directory, not on a stick: install -m 600 KEY ~/plain && ssh-keygen -p -N '' -f ~/plain";
+pub(super) const PLAIN_COPY: &str = "name a plain copy, which you delete afterwards, in your own directory, not on a stick: install -m 600 KEY ~/plain && ssh-keygen -p -N '' -f ~/plain";
 
 const ON_FOREIGN_DISK: &str = "is a file on a removable disk or a share";
 
@@ -73,12 +73,16 @@ pub(super) fn read(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>,
     }
 }
 
-/// Warns of a secret in clear on a removable disk or a share. A refusal could keep the operator from a restore.
+/// Warns of a secret in clear on a removable disk or a share, or that every user can read. A refusal could keep the operator from a restore.
 pub(super) fn warn_if_carried(path: &Path, what: &str) -> Result<(), Failure> {
     let place = if is_open(path) {
         holds_for(path, is_on_foreign_disk).then(|| format!("{} {ON_FOREIGN_DISK}", path.shown()))
     } else {
-        config::foreign(path)?
+        let open = || {
+            config::is_readable_by_all(path)
+                .then(|| format!("{} is open to all users", path.shown()))
+        };
+        config::foreign(path)?.or_else(open)
     };
     if let Some(place) = place {
         let text = format!("{place}, and is not encrypted: whoever can read it there has {what}");

@@ -63,6 +63,16 @@ pub struct KeyChange {
     /// The digests of the certificates that the operator gave for the new CA.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub given: Vec<Digest>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dropped: Option<DroppedCa>,
+}
+
+/// An intermediate CA that left the file while its issuer stayed. A client can send such a CA along with its certificate.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub struct DroppedCa {
+    /// The digest of the issuer's key.
+    pub issuer: Digest,
+    pub not_after: Utc,
 }
 
 /// What the runs of a node have changed, oldest first.
@@ -196,6 +206,9 @@ pub struct AuthorityState {
     /// Keys that the last phase of a rotation left in the file, and that are gone although no run dropped them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub vanished: Vec<Digest>,
+    /// The intermediate CAs that runs on this node have dropped, and whose issuer is still in the file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dropped: Vec<DroppedCa>,
 }
 
 /// A leaf certificate with its key.
@@ -586,6 +599,8 @@ impl Inventory {
                 .rfind(|change| own.is_some_and(|own| change.after.contains(&own)));
             let left = last.into_iter().flat_map(|change| &change.after);
             ca.vanished = left.filter(|key| !keys.contains(key)).copied().collect();
+            let dropped = changes.iter().filter_map(|change| change.dropped);
+            ca.dropped = dropped.filter(|one| keys.contains(&one.issuer)).collect();
             ca.new_key = new_key(&keys);
             ca.old_key = unfinished(&keys).and_then(|change| change.before.first().copied());
             let adds_any = |change: &&KeyChange| change.added().any(|key| keys.contains(&key));

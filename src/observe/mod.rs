@@ -325,6 +325,7 @@ fn authorities(
             old_key: None,
             given: Vec::new(),
             vanished: Vec::new(),
+            dropped: Vec::new(),
             key,
             copies: Vec::new(),
             signing: Vec::new(),

@@ -8,12 +8,15 @@ use crate::node::inventory::Inventory;
 use crate::observe::Depth;
 use crate::ops::runs;
 use crate::ops::target::Target;
+use crate::verify::verdict;
 
 pub struct Inspection {
     pub inventory: Inventory,
     pub findings: Vec<Finding>,
     /// The finding that explains the others.
     pub cause: Option<String>,
+    /// Why the running node is not well.
+    pub failure: Option<String>,
 }
 
 pub fn inspect_node(target: &Target, renew_before: RenewBefore) -> Result<Inspection, StoreError> {
@@ -36,6 +39,7 @@ pub fn inspect_node(target: &Target, renew_before: RenewBefore) -> Result<Inspec
     finding::sort(&mut findings, &target.profile);
     let cause = finding::cause(&findings, &target.profile);
     Ok(Inspection {
+        failure: verdict::failure(&inventory, &target.profile),
         inventory,
         findings,
         cause,

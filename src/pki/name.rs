@@ -213,12 +213,18 @@ pub fn printable_path(path: &Path) -> String {
 }
 
 /// As [`printable`], for a value that has no blanks, such as a name or a URL. With blanks and any length, whoever wrote the file could
-/// add advice of his own to a message, so a blank is shown as an open box.
+/// add advice of his own to a message, so whatever may look like a blank is shown as an open box.
 pub fn word(text: &str) -> String {
     const LONGEST: usize = 100;
     let shown: String = text.chars().take(LONGEST).collect();
     let rest = if shown.len() < text.len() { "..." } else { "" };
-    printable(&shown).replace(char::is_whitespace, "\u{2423}") + rest
+    let is_blank = |c| c != '\u{fffd}' && may_look_blank(c);
+    printable(&shown).replace(is_blank, "\u{2423}") + rest
+}
+
+/// Fonts show some signs and rare letters as a blank, and many that they lack.
+fn may_look_blank(c: char) -> bool {
+    c.is_whitespace() || !c.is_ascii() && !c.is_alphanumeric() || c > '\u{ffff}'
 }
 
 /// As [`word`], for the subject or issuer of a certificate that anybody may have made. A short one without a path keeps its blanks.
@@ -233,9 +239,7 @@ pub fn brief(text: &str) -> String {
 
 /// Whether a name reads like a part of a message.
 pub fn is_sentence(name: &str) -> bool {
-    // A font can show any sign that it lacks as a blank.
-    let is_blank = |c: char| c.is_whitespace() || !c.is_ascii() && !c.is_alphanumeric();
-    let blanks = name.matches(is_blank).count();
+    let blanks = name.matches(may_look_blank).count();
     blanks > 2 || blanks > 0 && name.contains([':', ';'])
 }
 
@@ -332,7 +336,7 @@ pub fn is_unsafe(c: char) -> bool {
             '\u{115f}' | '\u{1160}' | '\u{2800}' | '\u{3000}' | '\u{3164}' | '\u{ffa0}'
         )
         || matches!(c, '\u{2028}'..='\u{202f}' | '\u{205f}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
-        || matches!(c, '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e0fff}')
+        || matches!(c, '\u{fff9}'..='\u{fffc}' | '\u{e0000}'..='\u{e0fff}')
 }
 
 fn shown(value: &Any<'_>) -> String {
@@ -399,6 +403,12 @@ mod tests {
         let shown = printable("k   \u{a0}hint: reboot");
         assert_eq!(shown, "k \u{fffd}\u{fffd}\u{fffd}hint\u{fffd} reboot");
         assert_eq!(visible("a   b\u{7}"), "a   b\u{fffd}");
+    }
+
+    #[test]
+    fn a_word_has_nothing_that_looks_like_a_blank() {
+        let shown = word("hint\u{fe00}:\u{fffc}a\u{13441}b\u{e000}é");
+        assert_eq!(shown, "hint\u{2423}:\u{fffd}a\u{2423}b\u{2423}é");
     }
 
     #[test]

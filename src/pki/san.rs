@@ -82,6 +82,13 @@ impl San {
         }
     }
 
+    /// Whether it is the name of a Service, such as a webhook, or of one of its pods.
+    pub fn is_of_service(&self) -> bool {
+        let is_svc = |label: &str| label.eq_ignore_ascii_case("svc");
+        // The user name of a node has colons.
+        matches!(self, Self::Dns(name) if !name.contains(':') && name.split('.').skip(2).any(is_svc))
+    }
+
     /// Whether it should be a name that Go reads, but is not: an address of the wrong length, a text that is not ASCII, or a URI that Go
     /// cannot parse.
     pub fn is_malformed(&self) -> bool {

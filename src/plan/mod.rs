@@ -374,8 +374,8 @@ pub fn plan(inventory: &Inventory, profile: &Profile, policy: &Policy) -> Result
     let (before, after) = secrets::remaining(commits, &draft.changed, inventory, profile);
     remaining.extend(before.into_iter().chain(after));
     remaining.extend(of_others(commits, inventory));
-    remaining.extend(rotation::still_valid(seen, inventory));
     if let Some(rotation) = &policy.rotation {
+        remaining.extend(rotation::still_valid(rotation, &draft.keys, inventory));
         remaining.extend(rotation::unknown_issuers(rotation, inventory));
     }
     remaining.extend(rotation::open_watches(

@@ -42,7 +42,7 @@ pub(super) fn why_unable_to_sign(
     let text = first.text(now);
     let may_get_key = authority.may_get_key(inventory);
     // `cp` would write into the file that is there, to which a copied tree can have a second link.
-    let put = "with `install -m 600`, not `cp`";
+    let put = "with `install -m 600`, not `cp`, from a copy that only root can read";
     Some(match first {
         Defect::Expired(_) => {
             let remedy = if authority.pairs() == Some(true)
@@ -66,7 +66,7 @@ pub(super) fn why_unable_to_sign(
         ),
         Defect::KeyMissing => {
             let remedy = Remedy::RequestCertificates
-                .or("only if this node may keep it, bring the CA's key encrypted, and decrypt it there; afterwards remove it, and its backup: rescue-kit runs prune --keep 0");
+                .or("only if this node may keep it, bring the CA's key encrypted, and decrypt it there so that only root can read it: umask 077 && age -d -o KEY FILE; afterwards remove it, and its backup: rescue-kit runs prune --keep 0");
             (Code::CaKeyMissing, about(key, text), remedy)
         },
         Defect::KeyMismatch => (

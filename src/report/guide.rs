@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::apply::journal::{Meter, RunEnd};
 use crate::diagnose::defect::Status;
-use crate::diagnose::finding::{Finding, Severity};
+use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::diagnose::listing::{Row, RowKind};
 use crate::node::inventory::Inventory;
 use crate::node::live_state::CheckKind;
@@ -13,7 +13,9 @@ use crate::pki::name::{printable, printable_path};
 use crate::plan::Plan;
 use crate::plan::options::{self, Advice, Guidance, WayOut};
 use crate::plan::step::{Direction, Remaining};
-use crate::report::text::{self, Paint, Tone, findings, heading, labelled, table, unasked};
+use crate::report::text::{
+    self, Paint, Tone, findings, heading, labelled, table, trouble, unasked,
+};
 use crate::report::verdict;
 use crate::verify::verdict::{Verdict, Word};
 use crate::verify::{Check, Outcome, Verification};
@@ -23,7 +25,7 @@ pub struct Diagnosis<'a> {
     pub rows: &'a [Row],
     pub findings: &'a [Finding],
     pub cause: Option<&'a str>,
-    /// Why the running node does not work, if it does not.
+    /// Why the running node is not well.
     pub failure: Option<&'a str>,
     /// The possible ways out.
     pub guidance: &'a Guidance,
@@ -34,20 +36,12 @@ pub struct Diagnosis<'a> {
 /// Renders the diagnosis on one screen: the first cause, what is broken, and what prevents a rescue.
 pub fn diagnosis(view: &Diagnosis, paint: &dyn Paint) -> String {
     let mut above = heading(view.inventory, paint);
-    above.push_str(&match (view.cause, view.failure) {
-        (Some(cause), _) => labelled(
-            &paint.paint(Tone::Bad, "cause:"),
-            "cause:",
-            &printable(cause),
-        ),
-        (None, Some(failure)) => {
-            let text = printable(&format!("{failure}; see: rescue-kit verify"));
-            labelled(&paint.paint(Tone::Warn, "not well:"), "not well:", &text)
-        },
-        (None, None) if view.guidance.is_well() => {
+    above.push_str(&match trouble(view.cause, view.failure, paint) {
+        Some(trouble) => trouble,
+        None if view.guidance.is_well() => {
             format!("{}\n", paint.paint(Tone::Good, "nothing is broken"))
         },
-        (None, None) => format!("{}\n", paint.paint(Tone::Warn, "nothing is broken yet")),
+        None => format!("{}\n", paint.paint(Tone::Warn, "nothing is broken yet")),
     });
     let obstacles = obstacles(view, paint);
     let taken = above.lines().count() + obstacles.lines().count() + SPACING;
@@ -113,7 +107,9 @@ fn first_end(view: &Diagnosis) -> Option<String> {
 
 /// The number of warnings and errors that are not about a certificate in the table.
 fn other_findings(view: &Diagnosis) -> usize {
-    let told = |finding: &&Finding| own(view).any(|row| row.id == finding.subject);
+    let told = |finding: &&Finding| {
+        finding.code != Code::Exposed && own(view).any(|row| row.id == finding.subject)
+    };
     let others = view
         .findings
         .iter()

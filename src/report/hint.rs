@@ -7,7 +7,7 @@ use crate::pki::name::printable;
 use crate::report::text::WIDTH;
 
 /// The programs with which the commands in hints begin.
-const PROGRAMS: [&str; 26] = [
+const PROGRAMS: [&str; 28] = [
     "age",
     "cat",
     "chattr",
@@ -28,11 +28,13 @@ const PROGRAMS: [&str; 26] = [
     "ps",
     "rescue-kit",
     "rm",
+    "scp",
     "sed",
     "ss",
     "ssh-keygen",
     "systemctl",
     "tail",
+    "umask",
     "umount",
 ];
 

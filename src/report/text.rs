@@ -48,27 +48,36 @@ impl Paint for Plain {
     }
 }
 
+/// The line that says what is broken: the first cause among the findings, else why the running node is not well.
+pub fn trouble(cause: Option<&str>, failure: Option<&str>, paint: &dyn Paint) -> Option<String> {
+    let (tone, label, text) = match cause {
+        Some(cause) => (Tone::Bad, "cause:", cause.to_owned()),
+        None => (
+            Tone::Warn,
+            "not well:",
+            format!("{}; see: rescue-kit verify", failure?),
+        ),
+    };
+    Some(labelled(
+        &paint.paint(tone, label),
+        label,
+        &printable(&text),
+    ))
+}
+
 /// Renders the result of `inspect`: cause, table, findings.
 pub fn inspection(
     inventory: &Inventory,
     rows: &[Row],
     findings: &[Finding],
     cause: Option<&str>,
+    failure: Option<&str>,
     paint: &dyn Paint,
 ) -> String {
     let mut text = heading(inventory, paint);
     text.push('\n');
-    match cause {
-        Some(cause) => text.push_str(&labelled(
-            &paint.paint(Tone::Bad, "cause:"),
-            "cause:",
-            cause,
-        )),
-        None => text.push_str(&format!(
-            "{}\n",
-            paint.paint(Tone::Good, "nothing is broken")
-        )),
-    }
+    let well = || format!("{}\n", paint.paint(Tone::Good, "nothing is broken"));
+    text.push_str(&trouble(cause, failure, paint).unwrap_or_else(well));
     text.push('\n');
     text.push_str(&table(rows, inventory.at, paint));
     if !findings.is_empty() {

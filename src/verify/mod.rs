@@ -79,17 +79,6 @@ impl Verification {
     }
 }
 
-/// Verifies a running node by what was seen when its plan was made; `None` for files that nothing uses.
-pub fn of_running(inventory: &Inventory) -> Option<Verification> {
-    let live = inventory.live.as_ref()?;
-    let verification = verify(inventory);
-    Some(if live.has_lost_quorum() {
-        verification.local(inventory)
-    } else {
-        verification
-    })
-}
-
 pub fn verify(inventory: &Inventory) -> Verification {
     let mut checks = Vec::new();
     for authority in &inventory.authorities {

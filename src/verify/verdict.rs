@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::diagnose::defect::RenewBefore;
 use crate::diagnose::finding::{self, Code, Finding, Severity};
+use crate::diagnose::quorum;
 use crate::diagnose::remedy::Remedy;
 use crate::node::facts::{UNUSABLE, UNUSABLE_SIGNER};
 use crate::node::inventory::{AuthorityState, Inventory, Scope};
@@ -17,7 +18,7 @@ use crate::node::profile::Profile;
 use crate::pki::digest::Digest;
 use crate::plan::Plan;
 use crate::plan::step::{Commit, Slot, StepId};
-use crate::verify::Verification;
+use crate::verify::{Verification, verify};
 
 /// What is to be said about a node, in one word.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize)]
@@ -84,7 +85,7 @@ pub fn judge_run(
         .zip(task)
         .filter(|_| verdict.word == Word::DoesNotWork)
     {
-        let (then, now) = (broken(&super::verify(before)), broken(verification));
+        let (then, now) = (broken(&verify(before)), broken(verification));
         let mut newly = now.difference(&then);
         verdict.achieved &= !newly.any(|id| is_changed_by_others(id, (before, after), task));
     }
@@ -133,6 +134,29 @@ fn broken(verification: &Verification) -> BTreeSet<String> {
     failed.map(|check| check.subject.clone()).collect()
 }
 
+/// Judges a running node by one look at it; `None` for files that nothing uses.
+pub fn of_running(inventory: &Inventory, profile: &Profile) -> Option<Verdict> {
+    let live = inventory.live.as_ref()?;
+    let mut verification = verify(inventory);
+    // Members also count as silent if only DNS knows their addresses.
+    if live.has_lost_quorum() && !quorum::is_healthy(&verification.checks) {
+        verification = verification.local(inventory);
+    }
+    Some(judge(&verification, inventory, profile, None))
+}
+
+/// The first reason why a running node is not well, apart from certificates without which it works.
+pub fn failure(inventory: &Inventory, profile: &Profile) -> Option<String> {
+    let verdict = of_running(inventory, profile)?;
+    if verdict.scope == Scope::Local && verdict.word != Word::DoesNotWork {
+        return Some("etcd has no quorum".to_owned());
+    }
+    let mut reasons = verdict.reasons.into_iter();
+    let first = reasons.find(|one| !matches!(one.concern, Concern::Certificate | Concern::Unseen));
+    let hidden = || Some(inventory.live.as_ref()?.hiding().next()?.text.clone());
+    first.map(|one| one.text).or_else(hidden)
+}
+
 /// Judges a node. `plan` is what a run had to achieve; `None` if nothing was asked for.
 pub fn judge(
     verification: &Verification,
@@ -154,6 +178,7 @@ pub fn judge(
     reasons.extend(obstacles(verification, inventory));
     reasons.extend(verification.has_lost_quorum.then(lost_quorum));
     reasons.extend(judge.remarks());
+    reasons.extend(judge.open_keys());
     reasons.extend(judge.manifests());
     reasons.extend(judge.inputs());
     let worst = |reasons: &[Reason]| reasons.iter().map(|reason| reason.concern).min();
@@ -275,6 +300,26 @@ impl Judge<'_> {
             subject: finding.subject.clone(),
             text: finding.text.clone(),
             remedy: finding.remedy.clone(),
+        })
+    }
+
+    /// The keys of CAs and for tokens that every user can read, and so log in as anybody. A group does not count: kubespray gives one
+    /// the key of etcd's CA.
+    fn open_keys(&self) -> impl Iterator<Item = Reason> {
+        let is_open = |id: &str| {
+            let pair = self.inventory.key_pairs.iter().find(|pair| pair.id == id);
+            let of_ca = self.inventory.authority(id).map(|ca| &ca.key_path);
+            let key = of_ca.or_else(|| Some(&pair?.private_path));
+            let version = key.and_then(|key| self.inventory.version(key));
+            version.is_some_and(|version| version.meta.mode & 0o004 != 0)
+        };
+        let findings = self.findings.iter();
+        let open = findings.filter(move |one| one.code == Code::Exposed && is_open(&one.subject));
+        open.map(|finding| Reason {
+            concern: Concern::Other,
+            subject: "keys".to_owned(),
+            text: finding.text.clone(),
+            remedy: "close it, and replace it if another user may have read it: rescue-kit explain RK0301".into(),
         })
     }
 

@@ -396,7 +396,7 @@ fn no_folder_hides_what_was_signed_in_the_others_or_keeps_it_from_being_signed()
         set -- csr sign all --many --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key"
         status=0; rk "$@" 2>said || status=$?
         [ $status = 7 ]; [ -e all/z/apiserver.crt ]; grep -q '^z/apiserver  *signed until' said; grep -q '^a/apiserver  *signed, but' said
-        mkdir some; cp -r all/a some/cp1; rk csr sign some --node cp1,absent --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" 2>said || [ $? = 7 ]; grep -q '^absent/manifest.json  *is refused' said
+        mkdir some; cp -r all/a some/cp1; rk csr sign some --node cp1,absent --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" 2>said || [ $? = 7 ]; grep -q '^critical .* absent/manifest.json' said
         rmdir all/*/.apiserver.crt.new; rm all/b/apiserver.csr
         refused 'a/apiserver signed until .* kubernetes.default.svc' "$@" --output json
         # Without these capabilities, root cannot open a folder of mode 0.
@@ -1084,7 +1084,11 @@ fn a_ca_that_ends_soon_is_rotated_and_drop_says_if_its_issuer_stays() {
             ca $days -days $days -CA top/ca.crt -CAkey top/ca.key; cat top/ca.crt >>$days/ca.crt
             for phase in trust sign drop; do rk ca rotate $phase --from $days --yes >$days/said; done
         done
-        [ "$(grep -l 'still lets in' */said)" = 3000/said ]"#;
+        [ "$(grep -l 'still lets in' */said)" = 3000/said ]
+        rk ca rotate drop --from 3000 --yes >again; grep -q 'nothing to do' again; grep -q 'still lets in' again
+        ca alone -days 4000
+        for phase in trust sign drop drop; do rk ca rotate $phase --from alone --yes >said; done
+        [ "$(grep -c 'still lets in' said)" = 0 ]"#;
     with_stick("ext4", script);
 }
 
@@ -1485,7 +1489,7 @@ fn a_key_to_the_copies_and_a_passphrase_that_lie_on_a_stick_in_clear_are_named()
     let script = r#"ssh-keygen -q -t ed25519 -N 'long enough' -f stick/key; chmod 755 stick/key
         rk backup create --to "$stick" --encrypt-to="$(cut -d' ' -f1,2 stick/key.pub)"; set -- backup verify "$stick"/backup-*
         refused 'not on a stick' "$@" --identity stick/key
-        hint=$(sed -n '/^hint:/,$ { s/.*stick: //; s,KEY,stick/key,; p }' ~/said); eval "$hint -P 'long enough'"
+        hint=$(sed -z 's/.*stick:[[:space:]]*install/install/; s,KEY,stick/key,' ~/said); eval "$hint -P 'long enough'"
         rk "$@" --identity ~/plain 2>said; [ ! -s said ]; cp ~/plain stick
         rk "$@" --identity stick/plain 2>said; grep -w warning said
         rk "$@" --identity - <stick/plain 2>said; grep -w warning said
@@ -2322,5 +2326,47 @@ fn no_plan_is_saved_that_apply_would_not_read() {
 fn the_digest_of_each_request_is_in_the_json_too() {
     let script = r#"rk csr generate --all --only admin.conf --out new --output json >said
         grep "admin.conf.csr.: *.$(sha256sum <new/admin.conf.csr | cut -c-64)" said"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_new_key_that_a_user_has_is_not_installed_from_a_copy_either() {
+    let script = r#"chmod 755 .
+        for what in ca sa; do
+            rk $what rotate begin --out $what --yes; chown 1500 $what/$what.key
+            refused 'by user 1500.*make new ones' $what rotate trust --from $what --yes
+            [ "$(grep -c mktemp ~/said)" = 0 ]
+            mv $what/$what.key hidden; chown 1500 $what
+            refused 'by user 1500.*make new ones' $what rotate trust --from $what --yes
+            mv hidden $what/$what.key; chown -R 0 $what; chmod 644 $what/$what.key; chmod 755 $what
+            refused 'is open to all users' $what rotate trust --from $what --yes
+            chmod 700 $what; rk $what rotate trust --from $what --yes
+        done"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_hint_for_a_missing_key_of_a_ca_opens_it_to_no_user_and_an_open_one_is_named() {
+    let script = r#"umask 022; chmod 755 .; age-keygen -o identity 2>/dev/null
+        age -e -i identity -o sealed "$pki/ca.key"; rm "$pki/ca.key"
+        refused 'only root can read' run --all --yes
+        hint=$(tr -s ' \n\\' ' ' <~/said | grep -o 'umask [^;]*' | head -n 1 | sed "s,KEY,$pki/ca.key,; s,FILE,-i identity sealed,")
+        (eval "$hint"); [ "$(stat -c %a "$pki/ca.key")" = 600 ]
+        rk run --all --yes >said; [ "$(grep -c RK0301 said)" = 0 ]
+        chmod 644 "$pki/ca.key"; rk run --all --yes | grep RK0301
+        chmod 600 "$pki/ca.key"; chmod 644 "$pki/sa.key"; rk verify | grep RK0301
+        rk csr generate --all --only admin.conf --out new; install -m 644 "$pki/ca.key" open
+        rk csr sign new --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key open --without-digest 2>said
+        tr -s ' \n' ' ' <said | grep 'open is open to all users'"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_folder_that_cannot_be_written_hides_no_refusal_of_another() {
+    let script = r#"digest() { rk csr generate --all --only apiserver --out all/$1 | sed -n 's/^sha256 *//p'; }
+        first=$(digest a) second=$(digest cp1)
+        mkdir -p all/cp1/.apiserver.crt.new/in; echo >>all/a/manifest.json
+        rk csr sign all --node a,cp1 --sha256 $first,$second --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" 2>said || [ $? = 7 ]
+        tr -s ' \n' ' ' <said | grep 'does not have the given digest'"#;
     with_stick("ext4", script);
 }

@@ -139,6 +139,9 @@ fn one_call_signs_for_many_nodes_and_refuses_each_that_has_another_name() {
     install(&node, &answer["nodes"]["w2"].to_string(), &[])
         .exits(5)
         .says("stdin has an error instead of requests: refused; nothing was signed; w2/manifest.json is from the node `cp1`");
+    install(&node, r#"{"error": {"text": "h\u0456nt: x"}}"#, &[])
+        .exits(5)
+        .says("requests: h?nt: x");
     install(&node, &answer["nodes"]["cp1"].to_string(), &[]).exits(0);
 }
 

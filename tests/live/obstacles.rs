@@ -281,6 +281,9 @@ fn q_a_node_does_not_work_while_its_kubelet_has_not_finished_its_start() {
     lab.kit("cp1", &["verify"])
         .exits(3)
         .says("has not finished its start");
+    lab.kit("cp1", &["inspect"])
+        .exits(3)
+        .says("not well: kubelet does not run");
     let mut terminal = guide(&lab, "cp1");
     terminal.wait_for("not well: kubelet does not run");
     answer(&mut terminal, &[("quit, change nothing", "")]);

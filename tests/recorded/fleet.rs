@@ -24,6 +24,7 @@ fn result(name: &str) -> String {
         inventory,
         findings,
         cause,
+        failure: None,
     };
     inspect::json(&seen, renew_before, None)
 }

@@ -235,6 +235,27 @@ fn a_node_that_waits_for_a_quorum_needs_its_etcd_and_kubelet() {
 }
 
 #[test]
+fn nothing_is_called_well_on_a_node_without_a_quorum_or_with_a_failed_check() {
+    let headline = |seen: &Inventory| {
+        let failure = verify::verdict::failure(seen, &profile(seen));
+        text::inspection(seen, &[], &[], None, failure.as_deref(), &Plain)
+    };
+    let mut seen = recorded("live-due");
+    assert!(headline(&seen).contains("nothing is broken"));
+    let failed = Check::new(CheckKind::Webhook, "policy", Some("is silent".to_owned()));
+    seen.live.as_mut().unwrap().health.push(failed);
+    assert!(headline(&seen).contains("not well: webhook policy: is silent"));
+    let members = &mut seen.live.as_mut().unwrap().members;
+    let mut silent = members[0].clone();
+    (silent.here, silent.state) = (false, Outcome::Fail("is silent".to_owned()));
+    members.extend([silent.clone(), silent]);
+    assert!(!headline(&seen).contains("quorum"));
+    let health = &mut seen.live.as_mut().unwrap().health;
+    health.retain(|check| (check.kind, &*check.subject) != (CheckKind::Health, "etcd"));
+    assert!(headline(&seen).contains("not well: etcd has no quorum"));
+}
+
+#[test]
 fn a_node_that_waits_for_a_quorum_is_not_ready_while_a_user_has_a_port() {
     let mut after = recorded("live-due");
     after.live.as_mut().unwrap().obstacles.push(Obstacle {
@@ -356,7 +377,7 @@ fn inspect_fits_80_columns_except_for_paths() {
         let profile = profile(&inventory);
         let findings = finding::findings(&inventory, &profile, RenewBefore::of_layout(&profile));
         let rows = listing::rows(&inventory, RenewBefore::of_layout(&profile));
-        let page = text::inspection(&inventory, &rows, &findings, None, &Plain);
+        let page = text::inspection(&inventory, &rows, &findings, None, None, &Plain);
         let is_path = |line: &str| line.starts_with(['/', '(']) && !line.contains(' ');
         let long = page
             .lines()
@@ -403,7 +424,9 @@ fn report(name: &str) -> String {
     let cause = finding::cause(&findings, &profile);
     let rows = listing::rows(inventory, renew_before);
     let mut said = "$ rescue-kit inspect\n".to_owned();
-    said += &text::inspection(inventory, &rows, &[], cause.as_deref(), &Plain);
+    let failure = verify::verdict::failure(inventory, &profile);
+    let (cause, failure) = (cause.as_deref(), failure.as_deref());
+    said += &text::inspection(inventory, &rows, &[], cause, failure, &Plain);
     said += "\n";
     for (index, finding) in findings.iter().enumerate() {
         said += &line(finding);

@@ -167,8 +167,11 @@ fn why_not(request: &Value, typed: &NamedRequest, of_control_planes: &[San]) -> 
             "{taken} is a name of a control plane, where --approve-serving approves it, or a wildcard of the API server covers it"
         ));
     }
-    let usual = all.find(|name| name.is_of_any_api_server())?;
-    Some(format!("clients may know the API server as {usual}"))
+    if let Some(usual) = all.clone().find(|name| name.is_of_any_api_server()) {
+        return Some(format!("clients may know the API server as {usual}"));
+    }
+    let service = all.find(|name| name.is_of_service())?;
+    Some(format!("{service} is the name of a Service"))
 }
 
 #[cfg(test)]
@@ -211,6 +214,7 @@ mod tests {
             "api.lab.",
             "*.lab",
             "a.apps.lab",
+            "hook.policy.svc",
             "IP:10.96.0.1",
             "IP:::ffff:10.96.0.1",
         ] {

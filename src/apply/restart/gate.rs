@@ -82,8 +82,7 @@ pub enum GateError {
     OldCopy,
 }
 
-const REBOOT: &str =
-    "if a user's mounts or control groups may be the cause, lock him out and reboot the node";
+const REBOOT: &str = "if a user's mounts or control groups may be the cause, lock him out, unplug all sticks and reboot the node";
 
 impl From<Obstacle> for GateError {
     fn from(Obstacle { text, hint, .. }: Obstacle) -> Self {

@@ -52,7 +52,7 @@ fn is_own_terminal(file: BorrowedFd) -> bool {
 }
 
 /// Whether this user runs the command, or became root for it.
-fn is_operator(uid: u32) -> bool {
+pub(super) fn is_operator(uid: u32) -> bool {
     if is_trusted(uid) {
         return true;
     }

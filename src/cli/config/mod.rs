@@ -592,6 +592,15 @@ pub fn foreign(path: &Path) -> Result<Option<String>, StoreError> {
     }))
 }
 
+/// Whether every user can read a file, also by the modes of the directories above it.
+pub fn is_readable_by_all(path: &Path) -> bool {
+    let allows = |path: &Path, bit| path.metadata().is_ok_and(|meta| meta.mode() & bit != 0);
+    path.canonicalize().is_ok_and(|real| {
+        let mut directories = real.ancestors().skip(1);
+        allows(&real, 0o004) && directories.all(|directory| allows(directory, 0o001))
+    })
+}
+
 fn name_a_copy(command: &str, text: String) -> Failure {
     let hint = format!(
         "copy it, compare the copy with the original by digests or fingerprints that came another way, and name that: {command}"

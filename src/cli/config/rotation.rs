@@ -1,10 +1,13 @@
 //! Reads the directory with the new CAs or key pairs of a rotation.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use crate::cli::config::descriptor::is_operator;
 use crate::cli::config::{
-    OF_ANOTHER, authorities, refuse_changeable, refuse_uncomparable, unchangeable, unusable,
+    OF_ANOTHER, authorities, foreign, is_readable_by_all, refuse_changeable, refuse_uncomparable,
+    unchangeable, unusable,
 };
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
@@ -24,7 +27,7 @@ pub fn successors(
     ids: &[String],
     profile: &Profile,
 ) -> Result<BTreeMap<String, Successor>, Failure> {
-    refuse_changeable(dir)?;
+    refuse_open(dir, profile.authority.keys())?;
     let mut given = authorities(dir, profile)?;
     if let Some(id) = ids.iter().find(|id| !given.contains_key(*id)) {
         let text = format!("{} has no {id}.crt", dir.shown());
@@ -42,6 +45,31 @@ pub fn successors(
         Ok((id, Successor { chain, key }))
     });
     each.collect()
+}
+
+/// Refuses a directory that others can change, or in which they can read a new key. A true copy of such a key is no remedy.
+fn refuse_open<'a>(dir: &Path, ids: impl Iterator<Item = &'a String>) -> Result<(), Failure> {
+    const HINT: &str = "if another user may have read a key there, make new ones with `begin`; copy the directory only into root's home: scp -rp DIR root@NODE:";
+    let keys: Vec<PathBuf> = ids.map(|id| dir.join(format!("{id}.key"))).collect();
+    let refused = refuse_changeable(dir);
+    // The owners and modes on a stick say nothing about this machine's users.
+    if !matches!(foreign(dir), Ok(None)) {
+        return refused;
+    }
+    if let Some(key) = keys.iter().find(|key| is_readable_by_all(key)) {
+        let text = format!("{} is open to all users", key.shown());
+        return Err(Failure::new(Exit::Refused, text, HINT));
+    }
+    // Who can change the directory can also hide his key while this looks.
+    let is_of_others = |path: &Path| {
+        let meta = path.metadata();
+        meta.is_ok_and(|meta| !is_operator(meta.uid()) || meta.mode() & 0o002 != 0)
+    };
+    let is_shared = is_of_others(dir) || keys.iter().any(|key| is_of_others(key));
+    match refused {
+        Err(failure) if is_shared => Err(Failure::new(Exit::Refused, failure.text, HINT)),
+        other => other,
+    }
 }
 
 /// The node trusts every certificate in the file, and openssl shows only the first.
@@ -70,7 +98,7 @@ fn refuse_broken_chain(path: &Path, chain: &[Cert]) -> Result<(), Failure> {
 
 /// Reads the new key pairs: `ID.pub`, and `ID.key` if the directory has it.
 pub fn new_pairs(dir: &Path, profile: &Profile) -> Result<BTreeMap<String, NewPair>, Failure> {
-    refuse_changeable(dir)?;
+    refuse_open(dir, profile.keypair.keys())?;
     refuse_uncomparable(dir, "pub")?;
     let mut pairs = BTreeMap::new();
     for id in profile.keypair.keys() {

@@ -41,7 +41,7 @@ use crate::pki::issue::Authority;
 use crate::pki::name::{Shown as _, printable, printable_path, quoted, quoted_path, visible, word};
 use crate::plan::Policy;
 use crate::plan::csr_folder::terms::{self, ApiServerNames, Terms};
-use crate::report::text::{command, labelled};
+use crate::report::text::{self, command, labelled};
 
 /// At most this many requests are listed; of more, only those that are signed.
 const MAX_LISTED: usize = 50;
@@ -391,9 +391,12 @@ fn lines(rows: &[Row], state: State) -> String {
 fn sign_folder(signing: &Signing, args: &Sign) -> Result<Signed, CsrError> {
     signing.sign(&args.folder).inspect_err(|error| {
         if let CsrError::Half { requests, .. } = error {
-            for state in [State::Signed, State::Unwritten, State::Refused] {
+            for state in [State::Signed, State::Unwritten] {
                 stderr(&lines(requests, state));
             }
+            let refused = requests.iter().filter(|row| row.state == State::Refused);
+            let refusals: Vec<Finding> = refused.flat_map(findings).collect();
+            stderr(&text::findings(&refusals, &text::Plain));
             warn_of_copy(args, requests);
         }
     })

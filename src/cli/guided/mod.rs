@@ -31,8 +31,6 @@ use crate::plan::options::{self, Answers, Guidance, WayOut};
 use crate::plan::{Plan, Policy};
 use crate::report::guide as screens;
 use crate::report::text::labelled;
-use crate::verify;
-use crate::verify::verdict::{Word, judge};
 
 use questions::{Question, Step};
 
@@ -125,19 +123,6 @@ impl<'a> Visit<'a> {
         RenewBefore::of_layout(&self.target.profile)
     }
 
-    /// Why the running node does not work, which need not be a certificate.
-    fn failure(&self) -> Option<String> {
-        let inventory = &self.seen.inventory;
-        let verdict = judge(
-            &verify::of_running(inventory)?,
-            inventory,
-            &self.target.profile,
-            None,
-        );
-        let first = verdict.reasons.into_iter().next()?;
-        (verdict.word == Word::DoesNotWork).then_some(first.text)
-    }
-
     fn diagnose(&self) {
         let rows = listing::rows(&self.seen.inventory, self.renew_before());
         stdout(&screens::diagnosis(
@@ -146,7 +131,7 @@ impl<'a> Visit<'a> {
                 rows: &rows,
                 findings: &self.seen.findings,
                 cause: self.seen.cause.as_deref(),
-                failure: self.failure().as_deref(),
+                failure: self.seen.failure.as_deref(),
                 guidance: &self.guidance,
                 height: size().0.saturating_sub(self.below()),
             },
@@ -268,7 +253,7 @@ impl<'a> Visit<'a> {
         stderr("nothing was changed\n");
         if !self.guidance.is_well() {
             Exit::Declined
-        } else if self.failure().is_some() {
+        } else if self.seen.failure.is_some() {
             Exit::Attention
         } else {
             Exit::Done

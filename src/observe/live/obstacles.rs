@@ -159,7 +159,9 @@ pub(crate) fn of_kubelet(disk: &Disk, profile: &Profile) -> Vec<Obstacle> {
         kind: ObstacleKind::Host,
         subject: subject.to_owned(),
         text,
-        hint: format!("{deed}, or reboot the node: rescue-kit explain RK0025"),
+        hint: format!(
+            "{deed}, or unplug all sticks and reboot the node: rescue-kit explain RK0025"
+        ),
     };
     let run = Path::new("/run");
     let is_full = disk

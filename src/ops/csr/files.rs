@@ -83,7 +83,9 @@ impl Text {
         if let Ok(Failed { error }) = Failed::deserialize(value) {
             let reasons = error.refusals.into_iter().map(|refusal| refusal.text);
             let texts = [error.text].into_iter().chain(error.causes).chain(reasons);
-            let texts: Vec<String> = texts.map(|text| printable(&text)).collect();
+            // Letters of other scripts could imitate the label of a hint.
+            let plain = |text: String| printable(&text.replace(|c: char| !c.is_ascii(), "?"));
+            let texts: Vec<String> = texts.map(plain).collect();
             return Err(TextError::Failed(texts.join("; ")));
         }
         let text = Self::deserialize(value).map_err(|error| other(&error))?;

@@ -8,7 +8,7 @@ use crate::node::profile::{Create, Credential, Profile};
 use crate::node::template;
 use crate::pki::cert_template::Usage;
 use crate::pki::csr::Request;
-use crate::pki::name::{printable, word};
+use crate::pki::name::word;
 use crate::pki::san::San;
 use crate::plan::csr_folder::{Asks, Entry};
 
@@ -179,7 +179,7 @@ impl Terms {
         };
         // A tenant can have the name of any user of the store, so the operator names the user.
         let is_of_store = is_shared(profile, &rule.signer);
-        let nameless = is_of_store.then(|| "(no user)".to_owned());
+        let nameless = is_of_store.then(|| "(none)".to_owned());
         let users = asks.common_name.as_ref().or(nameless.as_ref());
         let users = users.into_iter().filter(|_| logs_in);
         let users = users.filter(|name| is_of_store || !is_user(&rule.create, node, name));
@@ -316,13 +316,8 @@ fn is_server(usage: &str) -> bool {
 
 /// Whether clients may know an API server or a Service, such as a webhook, by this name. A node chooses its own when it joins.
 fn is_of_other_server(name: &str) -> bool {
-    let mut labels = name.split('.').skip(2);
-    // The user name of a node has colons.
-    let is_of_service =
-        labels.any(|label| label.eq_ignore_ascii_case("svc")) && !name.contains(':');
-    is_of_service
-        || San::Dns(name.to_owned()).is_of_any_api_server()
-        || name.parse::<IpAddr>().is_ok()
+    let san = San::Dns(name.to_owned());
+    san.is_of_service() || san.is_of_any_api_server() || name.parse::<IpAddr>().is_ok()
 }
 
 /// Whether a CA signs for all tenants of a management cluster: its key is in the same place for each.
@@ -415,9 +410,12 @@ fn has_parts<'a>(mut parts: impl DoubleEndedIterator<Item = &'a str>, name: &str
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // A request can have thousands of names.
-        let shown = |texts: &[String]| match printable(&texts.join(", ")) {
-            all if all.len() <= MOST_SHOWN => all,
-            all => format!("{all:.MOST_SHOWN$}..."),
+        let shown = |texts: &[String]| {
+            let words: Vec<String> = texts.iter().map(|text| word(text)).collect();
+            match words.join(", ") {
+                all if all.chars().count() <= MOST_SHOWN => all,
+                all => format!("{all:.MOST_SHOWN$}..."),
+            }
         };
         match self {
             Self::ApiServer(names) => {

@@ -18,7 +18,7 @@ use crate::diagnose::ca_generations::{Generations, Position, is_of, leaves_of_ot
 use crate::diagnose::defect::{RenewBefore, other_cas};
 use crate::diagnose::finding::{Code, Finding, Severity};
 use crate::node::inventory::{
-    AuthorityState, CredentialState, Inventory, KeyChange, Placement, PublicKey,
+    AuthorityState, CredentialState, DroppedCa, Inventory, KeyChange, Placement, PublicKey,
 };
 use crate::node::live_state::{CheckKind, Outcome};
 use crate::node::location::{Observed, Place};
@@ -107,6 +107,10 @@ impl Rotation {
         self.phase == Phase::Drop && !self.authorities.is_empty() && !self.despite_copies
     }
 
+    fn drops(&self, ca: &AuthorityState) -> bool {
+        self.phase == Phase::Drop && self.authorities.contains_key(&ca.id)
+    }
+
     /// Whether to reissue a leaf because the former CA signed it.
     pub(super) fn reissues(&self, leaf: &CredentialState, inventory: &Inventory) -> bool {
         let authority = inventory.authority(&leaf.signer);
@@ -176,43 +180,52 @@ pub(super) fn turn(
     }
 }
 
-/// The dropped CAs whose issuer stays trusted. A client can send such a CA along with its certificate.
-pub(super) fn still_valid<'a>(
-    before: &'a Inventory,
-    after: &'a Inventory,
-) -> impl Iterator<Item = Remaining> + 'a {
-    let cas = before.authorities.iter().zip(&after.authorities);
-    cas.filter_map(|(old, new)| {
-        let stays = new.chain.present()?;
-        let former = old.chain.present()?.iter().find(|cert| {
-            !cert.self_issued()
-                && cert.not_after > after.at
-                && stays.iter().all(|ca| ca.spki != cert.spki)
-                && stays.iter().any(|ca| ca.subject == cert.issuer)
-        })?;
+/// Of the intermediate CAs that leave a file in which their issuer stays, the one that ends last.
+fn dropped(before: &[Cert], stays: &[Cert]) -> Option<DroppedCa> {
+    let leaves = |cert: &&Cert| !cert.self_issued() && stays.iter().all(|ca| ca.spki != cert.spki);
+    let each = before.iter().filter(leaves).filter_map(|cert| {
+        let issuer = stays.iter().find(|ca| ca.subject == cert.issuer)?;
+        Some(DroppedCa {
+            issuer: issuer.key_digest(),
+            not_after: cert.not_after,
+        })
+    });
+    each.max_by_key(|ca| ca.not_after)
+}
+
+/// The CAs that still let in a dropped intermediate CA. A repeated `drop` names them again: the answer of the first may have been lost.
+pub(super) fn still_valid(
+    rotation: &Rotation,
+    keys: &[KeyChange],
+    after: &Inventory,
+) -> Vec<Remaining> {
+    let each = after.authorities.iter().filter_map(|ca| {
+        let stays = ca.trusted_keys();
+        let now = keys.iter().filter(|change| change.after == stays);
+        let earlier = ca.dropped.iter().filter(|_| rotation.drops(ca)).copied();
+        let all = now.filter_map(|change| change.dropped).chain(earlier);
+        let open = all.filter(|one| stays.contains(&one.issuer) && one.not_after > after.at);
         Some(Remaining {
-            consumer: old.id.clone(),
+            consumer: ca.id.clone(),
             command: None,
             why: format!(
                 "still lets in whoever has the former key, until {}, because its issuer stays trusted: after a leak, rotate to a CA without that issuer in its file",
-                former.not_after.date()
+                open.map(|one| one.not_after).max()?.date()
             ),
         })
-    })
+    });
+    each.collect()
 }
 
 /// The issuers that `drop` keeps on a node which has no record of the phase trust. The former CA may have signed the new one.
 pub(super) fn unknown_issuers(rotation: &Rotation, after: &Inventory) -> Vec<Remaining> {
-    let is_asked = |ca: &&AuthorityState| {
-        rotation.phase == Phase::Drop && rotation.authorities.contains_key(&ca.id)
-    };
     // A node that has joined again can have the records of earlier rotations.
     let is_recorded = |ca: &AuthorityState| {
         ca.cert().is_some_and(|own| {
             ca.new_key == Some(own.key_digest()) || ca.given.contains(&own.sha256())
         })
     };
-    let cas = after.authorities.iter().filter(is_asked);
+    let cas = after.authorities.iter().filter(|ca| rotation.drops(ca));
     let each = cas.filter(|ca| !is_recorded(ca)).filter_map(|ca| {
         let issuers = ca.chain.present()?.iter().skip(1);
         Some(issuers.map(|issuer| Remaining {
@@ -712,11 +725,13 @@ impl OnNode<'_> {
             (Place::File(path), [(Slot::Whole, Source::Text(text))]) => !self.has_text(path, text),
             _ => true,
         });
+        let before = self.authority.chain.present();
         RotationChange {
             replacements,
             keys: KeyChange {
                 before: self.authority.trusted_keys(),
                 after: chain.iter().map(Cert::key_digest).collect(),
+                dropped: before.and_then(|before| dropped(before, &chain)),
                 ..KeyChange::default()
             },
             chain,

@@ -203,6 +203,7 @@ fn inventory(authority: &Authority, key: &PrivateKey, leaf: &Cert) -> Inventory 
             old_key: None,
             given: Vec::new(),
             vanished: Vec::new(),
+            dropped: Vec::new(),
             copies: Vec::new(),
             signing: Vec::new(),
             crowded: Vec::new(),
