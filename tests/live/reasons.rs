@@ -95,18 +95,34 @@ fn a_member_that_the_others_removed_joins_again() {
     let page = lab.kit("cp3", &["explain", reason]).ok();
     let page = page
         .says("kubeadm init phase upload-certs --upload-certs")
-        .says("kubeadm token create --print-join-command --certificate-key KEY");
-    page.says("kubeadm reset");
+        .says("kubeadm token create --print-join-command")
+        .says("kubeadm reset")
+        .says("kubeadm join --config join.yaml");
     let key = lab.shell(
         "cp1",
         "kubeadm init phase upload-certs --upload-certs | tail -n 1",
     );
-    let create = format!("kubeadm token create --print-join-command --certificate-key {key}");
-    let join = lab.shell("cp1", &create);
+    let join = lab.shell("cp1", "kubeadm token create --print-join-command");
+    let words: Vec<&str> = join.split_whitespace().collect();
+    let file = page
+        .stdout
+        .lines()
+        .skip_while(|line| !line.contains("apiVersion"));
+    let file: Vec<&str> = file.take_while(|line| !line.contains('$')).collect();
+    let values = [
+        ("KEY", key.trim()),
+        ("ADDRESS", words[2]),
+        ("TOKEN", words[4]),
+        ("HASH", words[6]),
+    ];
+    let filled = values.iter().fold(file.join("\n"), |file, (name, value)| {
+        file.replace(name, value)
+    });
     lab.shell("cp3", "kubeadm reset --force");
+    let join = "kubeadm join --config join.yaml --ignore-preflight-errors=all";
     lab.shell(
         "cp3",
-        &format!("{} --ignore-preflight-errors=all", join.trim()),
+        &format!("cd /root; echo '{filled}' >join.yaml; {join}"),
     );
     lab.assert_recovered("cp3");
     lab.kit("cp3", &["resume", "--yes"]).ok();
