@@ -57,7 +57,9 @@
         rescue_kit_misnamed: >-
           {%- set taken, found = {}, [] -%}
           {%- for host in groups.control_planes | default([]) if host not in groups.given_up | default([]) -%}
-          {%- set _ = taken.update({host: host, hostvars[host].rescue_kit_node | default(host) | string: host}) -%}
+          {#- The facts of a host that --limit leaves out were not cleared. -#}
+          {%- set name = hostvars[host].rescue_kit_node | default(host) if host in ansible_play_hosts_all else host -%}
+          {%- set _ = taken.update({host: host, name | string: host}) -%}
           {%- endfor -%}
           {%- for host in groups.workers | default([]) if host in ansible_play_hosts_all and host not in groups.given_up | default([]) -%}
           {%- set name = hostvars[host].rescue_kit_node | default(host) -%}
