@@ -234,7 +234,7 @@ impl EndsProgram for KitError {
                 "scripts/build-static; then: target/static/rescue-kit kit build --out DIR",
             ),
             Self::Half { .. } => Ending::stuck(
-                "correct the cause, then repeat your command: rescue-kit kit build --again --out DIR",
+                "correct the cause, then repeat your `kit build --again` with all its flags",
             ),
             Self::Kit(_) => Ending::refused("replace it: --again"),
             Self::Left { .. } => Ending::stuck("delete the directory and use another stick"),

@@ -16,7 +16,7 @@ use crate::host::parallel;
 use crate::ops::kit::verify::{self, Verified};
 use crate::ops::kit::{self, BINARY, Built, ExistingKit, File};
 use crate::pki::file_signature;
-use crate::pki::name::{Shown as _, printable, printable_path, quoted, quoted_path, word};
+use crate::pki::name::{Shown as _, printable, printable_path, quoted_path, word};
 use crate::pki::utc::Utc;
 
 /// The largest binary, in bytes.
@@ -192,10 +192,9 @@ fn public_key(path: &Path, kit: &Path) -> Result<Vec<u8>, Failure> {
 fn report(directory: &Path, verified: &Verified) -> String {
     let mut lines = Vec::new();
     if !verified.finished {
-        let out = quoted(&printable_path(directory));
-        lines.push(format!(
-            "NOT complete: `kit build` was interrupted; rescue-kit kit build --again --out {out}"
-        ));
+        // Without its flags, it would replace the program by the running one, and delete the signatures.
+        let how = "repeat that command with all its flags, and --again";
+        lines.push(format!("NOT complete: `kit build` was interrupted; {how}"));
     }
     let faults = verified.faults.iter();
     lines.extend(faults.map(|fault| format!("{} {}", word(&fault.name), printable(&fault.what))));

@@ -1,7 +1,7 @@
 //! `inspect`: lists the node's certificates and what is broken, with the first cause.
 
 use crate::diagnose::defect::RenewBefore;
-use crate::diagnose::finding::{self, Finding};
+use crate::diagnose::finding::{self, Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
 use crate::host::fs::StoreError;
 use crate::node::inventory::Inventory;
@@ -36,12 +36,18 @@ pub fn inspect_node(target: &Target, renew_before: RenewBefore) -> Result<Inspec
     let now = inventory.at;
     let active = left.standing.iter();
     findings.extend(active.map(|grant| Finding::of_active_grant(grant, now)));
+    let failure = verdict::failure(&inventory, &target.profile);
+    // The exit code, the metrics and the page of all hosts know only findings. The metrics leave out those about disks.
+    let is_quiet = |one: &Finding| one.severity == Severity::Info || one.code == Code::Disk;
+    if findings.iter().all(is_quiet) {
+        findings.extend(failure.clone().map(Finding::of_failure));
+    }
     finding::sort(&mut findings, &target.profile);
     let cause = finding::cause(&findings, &target.profile);
     Ok(Inspection {
-        failure: verdict::failure(&inventory, &target.profile),
         inventory,
         findings,
         cause,
+        failure,
     })
 }

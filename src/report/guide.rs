@@ -108,7 +108,8 @@ fn first_end(view: &Diagnosis) -> Option<String> {
 /// The number of warnings and errors that are not about a certificate in the table.
 fn other_findings(view: &Diagnosis) -> usize {
     let told = |finding: &&Finding| {
-        finding.code != Code::Exposed && own(view).any(|row| row.id == finding.subject)
+        let is_in_table = own(view).any(|row| row.id == finding.subject);
+        is_in_table && finding.code != Code::Exposed || view.failure == Some(&finding.text)
     };
     let others = view
         .findings

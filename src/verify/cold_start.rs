@@ -60,7 +60,7 @@ fn units(access: &Access) -> Vec<Check> {
             let why = match systemd::show(unit) {
                 Err(error) => Some(with_causes(&error)),
                 Ok(shown) => match shown.file_state.as_str() {
-                    "enabled" | "enabled-runtime" | "static" | "alias" | "generated" => None,
+                    "enabled" | "static" | "alias" | "generated" => None,
                     state => Some(format!(
                         "is {state}, so systemd does not start it at boot: systemctl enable {unit}"
                     )),

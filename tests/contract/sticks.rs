@@ -2362,11 +2362,25 @@ fn the_hint_for_a_missing_key_of_a_ca_opens_it_to_no_user_and_an_open_one_is_nam
 }
 
 #[test]
-fn a_folder_that_cannot_be_written_hides_no_refusal_of_another() {
+fn no_folder_hides_that_another_was_forged() {
     let script = r#"digest() { rk csr generate --all --only apiserver --out all/$1 | sed -n 's/^sha256 *//p'; }
         first=$(digest a) second=$(digest cp1)
         mkdir -p all/cp1/.apiserver.crt.new/in; echo >>all/a/manifest.json
         rk csr sign all --node a,cp1 --sha256 $first,$second --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" 2>said || [ $? = 7 ]
-        tr -s ' \n' ' ' <said | grep 'does not have the given digest'"#;
+        tr -s ' \n' ' ' <said | grep 'does not have the given digest'
+        rm -r all/cp1/.apiserver.crt.new; echo damaged >all/cp1/apiserver.csr
+        refused 'cp1/apiserver.csr .* a/manifest.json does not have the given digest' csr sign all --node a,cp1 --sha256 $first,$second \
+            --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key""#;
+    with_stick("ext4", script);
+}
+
+/// `csr sign -` sends its errors to the node.
+#[test]
+fn a_key_in_base64_in_the_place_of_its_path_is_not_repeated() {
+    let script = r#"rk csr generate --all --only apiserver --out - >request; unset RESCUE_KIT_ROOT
+        for key in "$(grep -v ^- "$pki/ca.key" | tr -d '\n')" "$(base64 -w 0 "$pki/ca.key")"; do
+            rk csr sign - --node cp1 --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$key" <request >said 2>&1 || [ $? = 2 ]
+            grep -q 'in the place of its path' said; [ "$(grep -cF "$(echo "$key" | cut -c 1-30)" said)" = 0 ]
+        done"#;
     with_stick("ext4", script);
 }

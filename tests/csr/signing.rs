@@ -549,7 +549,7 @@ fn a_node_of_etcd_does_not_become_an_administrator() {
     });
     let only_etcd = ["--profile", "kubeadm-etcd", "--node", "cp1"];
     let refused = trip.sign("ca", &only_etcd).exits(5);
-    refused.says("name the CA that the requests are for");
+    refused.says("the CA that you know this node to need");
 }
 
 #[test]

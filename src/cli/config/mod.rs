@@ -486,6 +486,14 @@ fn unusable(path: &Path, why: &str) -> Failure {
 /// Refuses a file, or a directory with files, that says what to do or whom to trust if others can change it. A layout, for
 /// example, names commands that root runs.
 pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
+    refuse_changeable_with(path, |text| name_a_copy(&copy(path), text))
+}
+
+/// The same; `of_stranger` makes the refusal if another account than the operator's can change it.
+fn refuse_changeable_with(
+    path: &Path,
+    of_stranger: impl Fn(String) -> Failure,
+) -> Result<(), Failure> {
     if is_descriptor(path) {
         let text = format!(
             "{} does not show whose links the shell has followed",
@@ -523,9 +531,10 @@ pub fn refuse_changeable(path: &Path) -> Result<(), Failure> {
             let text = format!("{error}, that is, by its group or by all");
             return Err(name_a_copy(&format!("(umask 022; {})", copy(path)), text));
         },
-        Some(error @ StoreError::Others { .. }) => {
+        Some(error @ StoreError::Others { uid, .. }) if descriptor::is_operator(uid) => {
             return Err(name_a_copy(&copy(path), error.to_string()));
         },
+        Some(error @ StoreError::Others { .. }) => return Err(of_stranger(error.to_string())),
         Some(other) => return Err(other.into()),
         None => {},
     }

@@ -1,13 +1,11 @@
 //! Reads the directory with the new CAs or key pairs of a rotation.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use crate::cli::config::descriptor::is_operator;
 use crate::cli::config::{
-    OF_ANOTHER, authorities, foreign, is_readable_by_all, refuse_changeable, refuse_uncomparable,
-    unchangeable, unusable,
+    OF_ANOTHER, authorities, foreign, is_readable_by_all, refuse_changeable,
+    refuse_changeable_with, refuse_uncomparable, unchangeable, unusable,
 };
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
@@ -47,29 +45,20 @@ pub fn successors(
     each.collect()
 }
 
-/// Refuses a directory that others can change, or in which they can read a new key. A true copy of such a key is no remedy.
+/// Refuses a directory that others can change, or in which all can read a new key.
 fn refuse_open<'a>(dir: &Path, ids: impl Iterator<Item = &'a String>) -> Result<(), Failure> {
-    const HINT: &str = "if another user may have read a key there, make new ones with `begin`; copy the directory only into root's home: scp -rp DIR root@NODE:";
-    let keys: Vec<PathBuf> = ids.map(|id| dir.join(format!("{id}.key"))).collect();
-    let refused = refuse_changeable(dir);
-    // The owners and modes on a stick say nothing about this machine's users.
+    const HINT: &str = "if another user may have read a key there, undo `trust` where it is done (`rollback`), and make new ones with `begin`; copy the directory only into root's home: scp -rp DIR root@NODE:";
     if !matches!(foreign(dir), Ok(None)) {
-        return refused;
+        return refuse_changeable(dir);
     }
-    if let Some(key) = keys.iter().find(|key| is_readable_by_all(key)) {
-        let text = format!("{} is open to all users", key.shown());
-        return Err(Failure::new(Exit::Refused, text, HINT));
-    }
-    // Who can change the directory can also hide his key while this looks.
-    let is_of_others = |path: &Path| {
-        let meta = path.metadata();
-        meta.is_ok_and(|meta| !is_operator(meta.uid()) || meta.mode() & 0o002 != 0)
+    // Not the hint to copy it: a user may have made the files into which the keys were written, and can hide that from a second look.
+    let refusal = |text| Failure::new(Exit::Refused, text, HINT);
+    refuse_changeable_with(dir, refusal)?;
+    let mut keys = ids.map(|id| dir.join(format!("{id}.key")));
+    let Some(key) = keys.find(|key| is_readable_by_all(key)) else {
+        return Ok(());
     };
-    let is_shared = is_of_others(dir) || keys.iter().any(|key| is_of_others(key));
-    match refused {
-        Err(failure) if is_shared => Err(Failure::new(Exit::Refused, failure.text, HINT)),
-        other => other,
-    }
+    Err(refusal(format!("{} is open to all users", key.shown())))
 }
 
 /// The node trusts every certificate in the file, and openssl shows only the first.

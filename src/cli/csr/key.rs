@@ -25,6 +25,7 @@ pub(super) fn authority(context: &Context, args: &Sign) -> Result<Authority, Fai
         Failure::new(Exit::Refused, text, hint)
     };
     secret::refuse_key_as_path(&args.ca_key)?;
+    secret::refuse_key_as_path(&args.ca_cert)?;
     refuse_link_out_of_tree(&args.ca_key)?;
     let text = config::bounded(&args.ca_cert, 1 << 20)?;
     let certs = Cert::all_from_pem(&text)

@@ -40,6 +40,7 @@ use crate::pki::digest::Digest;
 use crate::pki::issue::Authority;
 use crate::pki::name::{Shown as _, printable, printable_path, quoted, quoted_path, visible, word};
 use crate::plan::Policy;
+use crate::plan::csr_folder::MANIFEST;
 use crate::plan::csr_folder::terms::{self, ApiServerNames, Terms};
 use crate::report::text::{self, command, labelled};
 
@@ -394,9 +395,7 @@ fn sign_folder(signing: &Signing, args: &Sign) -> Result<Signed, CsrError> {
             for state in [State::Signed, State::Unwritten] {
                 stderr(&lines(requests, state));
             }
-            let refused = requests.iter().filter(|row| row.state == State::Refused);
-            let refusals: Vec<Finding> = refused.flat_map(findings).collect();
-            stderr(&text::findings(&refusals, &text::Plain));
+            stderr(&text::findings(&refusals(requests), &text::Plain));
             warn_of_copy(args, requests);
         }
     })
@@ -475,11 +474,9 @@ fn report(
     if count(State::Elsewhere) == signed.requests.len() {
         let subject = authority.cert.subject.to_string();
         let text = format!("{} has no request for {subject}", args.folder.shown());
-        return Err(Failure::new(
-            Exit::Refused,
-            text,
-            "name the CA that the requests are for, or another folder; if you know which CA of the layout this is: --ca-id ID",
-        ));
+        // A worker chooses the CA that its folder asks for.
+        let hint = "name another folder, or the CA that you know this node to need, whatever the folder asks for; if you know which CA of the layout this is: --ca-id ID";
+        return Err(Failure::new(Exit::Refused, text, hint));
     }
     if context.json() {
         let payload = payload(authority, signed);
@@ -524,7 +521,7 @@ fn list(signed: &Signed) {
 
 /// The failure if a request was refused.
 fn refusal(signed: &Signed) -> Option<Failure> {
-    let refusals: Vec<Finding> = signed.refused().flat_map(findings).collect();
+    let refusals = refusals(&signed.requests);
     if refusals.is_empty() {
         return None;
     }
@@ -597,6 +594,16 @@ fn end(row: &Row) -> String {
         Some(Cap::Policy) => ", the longest allowed validity",
     };
     end + cut
+}
+
+/// The reasons of all refusals. Those of whole folders come last: the requests of one node could scroll away that another's was forged.
+fn refusals(rows: &[Row]) -> Vec<Finding> {
+    let mut refused: Vec<&Row> = rows
+        .iter()
+        .filter(|row| row.state == State::Refused)
+        .collect();
+    refused.sort_by_key(|row| row.file == MANIFEST);
+    refused.into_iter().flat_map(findings).collect()
 }
 
 fn findings(row: &Row) -> Vec<Finding> {

@@ -285,6 +285,17 @@ impl Finding {
             format!("the run {run} stopped half-way; no other run can begin before it has ended");
         finding(Code::Unfinished, Severity::Critical, run, text, remedy)
     }
+
+    /// A failed check of the running node that no other finding reports.
+    pub fn of_failure(text: String) -> Self {
+        finding(
+            Code::Unwell,
+            Severity::Warning,
+            "node",
+            text,
+            "rescue-kit verify",
+        )
+    }
 }
 
 /// Describes the root cause in one sentence; `None` if no finding is critical.

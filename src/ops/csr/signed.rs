@@ -103,11 +103,6 @@ impl Signed {
         }
     }
 
-    pub fn refused(&self) -> impl Iterator<Item = &Row> {
-        let refused = |row: &&Row| row.state == State::Refused;
-        self.requests.iter().filter(refused)
-    }
-
     pub fn count(&self, state: State) -> usize {
         let so = |row: &&Row| row.state == state;
         self.requests.iter().filter(so).count()
