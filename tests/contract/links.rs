@@ -145,7 +145,7 @@ fn a_kit_in_the_directory_of_a_user_opens_and_deletes_no_other_files() {
     let digest = "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
     fs::write(
         at("SHA256SUMS"),
-        format!("{sums}{digest}  scripts/key.sh\n"),
+        format!("{sums}{digest}  private/key.sh\n{digest}  scripts/key.sh\n"),
     )
     .unwrap();
     run(&[&build[..], &["--again"]].concat(), &[]).exits(0);

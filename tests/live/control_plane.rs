@@ -215,7 +215,8 @@ impl ControlPlane {
                 return lab(&["power-on", &self.name]);
             }
             lab(&["power-on", &self.name]).ok();
-            lab(&["wait", &self.name]).ok();
+            // Beside a compiler, three nodes can take more than the usual two minutes. rescue-kit has not run yet.
+            lab(&["wait", &self.name, "--timeout=300"]).ok();
             expire();
         }
         drop(before_boot);

@@ -248,7 +248,7 @@ class Cluster:
         self.power_off(nodes)
         self.power_on(nodes)
 
-    def wait(self, timeout: float = 300, nodes: Sequence[Node] = ()) -> None:
+    def wait(self, timeout: float = 120, nodes: Sequence[Node] = ()) -> None:
         """Waits until every node's part of the control plane serves, the two leases are held by somebody alive, and every
         worker that has joined is ready."""
         nodes = [node for node in nodes or self.nodes if node.role == CONTROL_PLANE or kubeadm.joined(node)]
