@@ -43,7 +43,7 @@ pub(super) fn passphrase(
 ) -> Result<Zeroizing<String>, Failure> {
     if let Some(path) = file {
         let bytes = read(context, path)?;
-        warn_if_carried(path, "the passphrase")?;
+        warn_if_exposed(path, "the passphrase")?;
         let text = std::str::from_utf8(&bytes).map_err(|_| {
             let text = format!("{} is not UTF-8", path.shown());
             Failure::new(Exit::Refused, text, "save it as UTF-8")
@@ -74,7 +74,7 @@ pub(super) fn read(context: &Context, path: &Path) -> Result<Zeroizing<Vec<u8>>,
 }
 
 /// Warns of a secret in clear on a removable disk or a share, or that every user can read. A refusal could keep the operator from a restore.
-pub(super) fn warn_if_carried(path: &Path, what: &str) -> Result<(), Failure> {
+pub(super) fn warn_if_exposed(path: &Path, what: &str) -> Result<(), Failure> {
     let place = if is_open(path) {
         holds_for(path, is_on_foreign_disk).then(|| format!("{} {ON_FOREIGN_DISK}", path.shown()))
     } else {
@@ -319,7 +319,7 @@ pub(super) fn decrypted(
             let text = read(context, identity)?;
             let text = String::from_utf8_lossy(&text);
             let keys = Keys::from_text(&text).map_err(|error| refuse(identity, &error))?;
-            warn_if_carried(identity, "the key to the copies")?;
+            warn_if_exposed(identity, "the key to the copies")?;
             keys
         },
         None => {

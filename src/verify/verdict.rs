@@ -303,8 +303,8 @@ impl Judge<'_> {
         })
     }
 
-    /// The keys of CAs and for tokens that every user can read, and so log in as anybody. A group does not count: kubespray gives one
-    /// the key of etcd's CA.
+    /// The keys of CAs and for tokens that every user can read: with them, he can log in as anybody. A key that only a group can read
+    /// does not count, because kubespray installs that of etcd's CA so.
     fn open_keys(&self) -> impl Iterator<Item = Reason> {
         let is_open = |id: &str| {
             let pair = self.inventory.key_pairs.iter().find(|pair| pair.id == id);

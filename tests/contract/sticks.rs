@@ -2330,7 +2330,7 @@ fn the_digest_of_each_request_is_in_the_json_too() {
 }
 
 #[test]
-fn a_new_key_that_a_user_has_is_not_installed_from_a_copy_either() {
+fn a_new_key_that_a_user_has_is_refused_without_the_hint_to_copy_it() {
     let script = r#"chmod 755 .
         for what in ca sa; do
             rk $what rotate begin --out $what --yes; chown 1500 $what/$what.key

@@ -135,7 +135,7 @@ fn key(context: &Context, args: &Sign) -> Result<PrivateKey, Failure> {
         .iter()
         .find(|block| block.tag == "ENCRYPTED PRIVATE KEY")
     else {
-        secret::warn_if_carried(path, "the CA's key")?;
+        secret::warn_if_exposed(path, "the CA's key")?;
         return PrivateKey::from_blocks(&blocks).map_err(|error| {
             let hint = format!(
                 "openssl pkey -in {} | rescue-kit csr sign --ca-key - ...",

@@ -182,8 +182,9 @@ pub(super) fn turn(
 
 /// Of the intermediate CAs that leave a file in which their issuer stays, the one that ends last.
 fn dropped(before: &[Cert], stays: &[Cert]) -> Option<DroppedCa> {
-    let leaves = |cert: &&Cert| !cert.self_issued() && stays.iter().all(|ca| ca.spki != cert.spki);
-    let each = before.iter().filter(leaves).filter_map(|cert| {
+    let is_dropped =
+        |cert: &&Cert| !cert.self_issued() && stays.iter().all(|ca| ca.spki != cert.spki);
+    let each = before.iter().filter(is_dropped).filter_map(|cert| {
         let issuer = stays.iter().find(|ca| ca.subject == cert.issuer)?;
         Some(DroppedCa {
             issuer: issuer.key_digest(),
