@@ -297,7 +297,14 @@ fn only_an_existing_kit_is_replaced_and_only_with_again() {
     let (digest, same) = sums.lines().next().unwrap().split_once("  ").unwrap();
     fs::copy(kit.join(same), kit.join("man/former.1")).unwrap();
     let digest = digest.to_owned();
-    let backups = ["backup.tar.gz", "notes.txt", "man/backup.tar.gz", "w2/w2.1"];
+    let backups = [
+        "backup.tar.gz",
+        "notes.txt",
+        "man/backup.tar.gz",
+        "w2/w2.1",
+        "profiles/mine.toml",
+        "ansible/mine.ini",
+    ];
     for name in backups {
         fs::copy(kit.join(same), kit.join(name)).unwrap();
     }

@@ -209,6 +209,20 @@ impl Backup {
         self.files.get(&entry_name(place))
     }
 
+    /// Closes the files with keys that all can read, except those that `may_be_open` names.
+    pub fn close_keys(&mut self, may_be_open: impl Fn(&Path) -> bool) {
+        for (place, version) in &mut self.manifest.entries {
+            let has_key = |text: &Zeroizing<Vec<u8>>| !matches!(public_key(text), KeyInFile::None);
+            if version.meta.mode & 0o004 != 0
+                && self.files.get(&entry_name(place)).is_some_and(has_key)
+                && !may_be_open(place.path())
+            {
+                version.meta.mode &= 0o700;
+                version.meta.attributes.remove("system.posix_acl_access");
+            }
+        }
+    }
+
     /// The bytes of a file, by its [`entry_name`].
     pub fn entry(&self, name: &str) -> Option<Zeroizing<Vec<u8>>> {
         self.files.get(name).cloned()

@@ -37,7 +37,7 @@ use crate::plan::diff::{self, Diff};
 use crate::plan::step::{Commit, Remaining, StepId};
 use crate::plan::{Plan, Policy};
 use crate::report::{self, text};
-use crate::verify::verdict::{Verdict, Word, judge, of_running};
+use crate::verify::verdict::{Verdict, Word, judge, of_running, open_keys};
 use crate::verify::{self, Verification};
 
 const WITHOUT_KEY: &str = "repeat the command without --sign-key and RESCUE_KIT_SIGN_KEY; for a new run, you can keep the records outside of the copy with an absolute --state-dir";
@@ -146,10 +146,11 @@ fn without_run(
 ) -> Exit {
     let fails =
         |check: &Check| matches!(check.outcome, Outcome::Fail(_)) && is_asked(&check.subject);
+    let has_open_key = open_keys(inventory).next().is_some();
     let verdict = of_running(inventory, &target.profile).or_else(|| {
         let seen = verify::verify(inventory);
         let is_broken = seen.checks.iter().any(fails);
-        is_broken.then(|| judge(&seen, inventory, &target.profile, None))
+        (is_broken || has_open_key).then(|| judge(&seen, inventory, &target.profile, None))
     });
     // Then nobody knows whether a component still has to be restarted.
     let is_hidden = inventory
@@ -158,7 +159,8 @@ fn without_run(
         .any(|live| live.hiding().next().is_some());
     let is_broken = |verdict: &Verdict| verdict.word == Word::DoesNotWork || is_hidden;
     // A node that waits for a quorum says so, but succeeds: the next node must begin.
-    let said = verdict.filter(|verdict| is_broken(verdict) || verdict.scope == Scope::Local);
+    let said = verdict
+        .filter(|verdict| is_broken(verdict) || verdict.scope == Scope::Local || has_open_key);
     if context.json() {
         let payload = Report {
             verdict: said.as_ref(),

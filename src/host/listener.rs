@@ -41,7 +41,8 @@ pub fn opened_by(at: SocketAddr) -> Option<u32> {
 
 /// Whether a socket that listens at `ip` gets the connections to an address with its port.
 fn answers(ip: IpAddr, at: SocketAddr) -> bool {
-    ip.to_canonical() == at.ip() || ip.is_unspecified() && (ip.is_ipv6() || at.is_ipv4())
+    let ip = ip.to_canonical();
+    ip == at.ip() || ip.is_unspecified() && (ip.is_ipv6() || at.is_ipv4())
 }
 
 /// Asks a program that listens at an address. Also returns the user who opened it; `None` if another program may have answered, because
@@ -223,6 +224,13 @@ mod tests {
         ));
         drop(socket);
         assert!(soon(|| on_port(at).is_none()));
+    }
+
+    #[test]
+    fn a_socket_for_all_mapped_addresses_answers_for_ipv4() {
+        let any = "::ffff:0.0.0.0".parse().unwrap();
+        assert!(answers(any, "10.0.0.1:6443".parse().unwrap()));
+        assert!(!answers(any, "[::1]:6443".parse().unwrap()));
     }
 
     #[test]

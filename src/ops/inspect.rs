@@ -1,7 +1,7 @@
 //! `inspect`: lists the node's certificates and what is broken, with the first cause.
 
 use crate::diagnose::defect::RenewBefore;
-use crate::diagnose::finding::{self, Code, Finding, Severity};
+use crate::diagnose::finding::{self, Code, Finding};
 use crate::diagnose::remedy::Remedy;
 use crate::host::fs::StoreError;
 use crate::node::inventory::Inventory;
@@ -15,7 +15,7 @@ pub struct Inspection {
     pub findings: Vec<Finding>,
     /// The finding that explains the others.
     pub cause: Option<String>,
-    /// Why the running node is not well.
+    /// Why the running node is not well, if there is no cause.
     pub failure: Option<String>,
 }
 
@@ -36,14 +36,21 @@ pub fn inspect_node(target: &Target, renew_before: RenewBefore) -> Result<Inspec
     let now = inventory.at;
     let active = left.standing.iter();
     findings.extend(active.map(|grant| Finding::of_active_grant(grant, now)));
-    let failure = verdict::failure(&inventory, &target.profile);
-    // The exit code, the metrics and the page of all hosts know only findings. The metrics leave out those about disks.
-    let is_quiet = |one: &Finding| one.severity == Severity::Info || one.code == Code::Disk;
-    if findings.iter().all(is_quiet) {
-        findings.extend(failure.clone().map(Finding::of_failure));
-    }
     finding::sort(&mut findings, &target.profile);
     let cause = finding::cause(&findings, &target.profile);
+    let failure = match cause {
+        Some(_) => None,
+        None => verdict::failure(&inventory, &target.profile),
+    };
+    // The exit code, the metrics and the page of all hosts know only findings, and a silent port has none of its own.
+    if let Some(text) = &failure
+        && !findings
+            .iter()
+            .any(|one| one.text == *text || matches!(one.code, Code::Unwell | Code::Peer))
+    {
+        findings.push(Finding::of_failure(text.clone()));
+        finding::sort(&mut findings, &target.profile);
+    }
     Ok(Inspection {
         inventory,
         findings,

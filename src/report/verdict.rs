@@ -7,7 +7,7 @@ use crate::report::hint::hint;
 use crate::report::text::{Paint, Tone, labelled};
 use crate::verify::verdict::{Concern, Reason, Verdict, Word};
 
-/// At most this many reasons are listed.
+/// At most this many reasons are listed, and every open key.
 const MOST: usize = 6;
 
 /// The judgement in one line, without the reasons.
@@ -58,20 +58,25 @@ pub fn cold_start(verdict: &Verdict, paint: &dyn Paint) -> String {
 }
 
 fn reasoned((line, tone): (&str, Tone), verdict: &Verdict, paint: &dyn Paint) -> String {
-    let reasons: Vec<&Reason> = listed(verdict).collect();
+    let is_shown = |(index, reason): &(usize, &Reason)| *index < MOST || reason.is_open_key();
+    let reasons: Vec<&Reason> = listed(verdict)
+        .enumerate()
+        .filter(is_shown)
+        .map(|(_, reason)| reason)
+        .collect();
     let colon = if reasons.is_empty() { "" } else { ":" };
     let mut text = format!("{}{colon}\n", paint.paint(tone, line));
-    for (index, reason) in reasons.iter().enumerate().take(MOST) {
+    for (index, reason) in reasons.iter().enumerate() {
         text.push_str(&labelled("  -", "  -", &printable(&reason.text)));
         // A hint that several reasons in a row share stands below the last of them.
-        let next = reasons.get(index + 1).filter(|_| index + 1 < MOST);
+        let next = reasons.get(index + 1);
         if reason.remedy != Remedy::Nothing && next.map(|next| &next.remedy) != Some(&reason.remedy)
         {
             text.push_str(&hint(4, &reason.remedy.to_string()));
         }
     }
-    if reasons.len() > MOST {
-        let more = reasons.len() - MOST;
+    let more = listed(verdict).count() - reasons.len();
+    if more > 0 {
         text.push_str(&format!("  - {more} more: rescue-kit verify -v\n"));
     }
     text

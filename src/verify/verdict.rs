@@ -53,6 +53,15 @@ pub struct Reason {
     pub remedy: Remedy,
 }
 
+const OPEN_KEYS: &str = "keys";
+
+impl Reason {
+    /// Whether it names a key with which every user can log in as anybody.
+    pub fn is_open_key(&self) -> bool {
+        self.subject == OPEN_KEYS
+    }
+}
+
 /// What a reason concerns. The worst comes first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -139,7 +148,8 @@ pub fn of_running(inventory: &Inventory, profile: &Profile) -> Option<Verdict> {
     let live = inventory.live.as_ref()?;
     let mut verification = verify(inventory);
     // Members also count as silent if only DNS knows their addresses.
-    if live.has_lost_quorum() && !quorum::is_healthy(&verification.checks) {
+    let checks = &verification.checks;
+    if live.has_lost_quorum() && !quorum::is_healthy(checks) && !quorum::is_reached_by_api(checks) {
         verification = verification.local(inventory);
     }
     Some(judge(&verification, inventory, profile, None))
@@ -213,6 +223,22 @@ pub fn judge(
         scope: verification.scope,
         reasons,
     }
+}
+
+/// The ids of the keys of CAs and for tokens that every user can read: with them, he can log in as anybody. A key that only a group can
+/// read does not count, because kubespray installs that of etcd's CA so.
+pub fn open_keys(inventory: &Inventory) -> impl Iterator<Item = &str> {
+    let of_cas = inventory
+        .authorities
+        .iter()
+        .map(|ca| (&*ca.id, &ca.key_path));
+    let of_tokens = inventory
+        .key_pairs
+        .iter()
+        .map(|pair| (&*pair.id, &pair.private_path));
+    of_cas
+        .chain(of_tokens)
+        .filter_map(|(id, key)| (inventory.version(key)?.meta.mode & 0o004 != 0).then_some(id))
 }
 
 /// The obstacles for which no check fails.
@@ -303,21 +329,13 @@ impl Judge<'_> {
         })
     }
 
-    /// The keys of CAs and for tokens that every user can read: with them, he can log in as anybody. A key that only a group can read
-    /// does not count, because kubespray installs that of etcd's CA so.
     fn open_keys(&self) -> impl Iterator<Item = Reason> {
-        let is_open = |id: &str| {
-            let pair = self.inventory.key_pairs.iter().find(|pair| pair.id == id);
-            let of_ca = self.inventory.authority(id).map(|ca| &ca.key_path);
-            let key = of_ca.or_else(|| Some(&pair?.private_path));
-            let version = key.and_then(|key| self.inventory.version(key));
-            version.is_some_and(|version| version.meta.mode & 0o004 != 0)
-        };
+        let is_open = |id: &str| open_keys(self.inventory).any(|open| open == id);
         let findings = self.findings.iter();
         let open = findings.filter(move |one| one.code == Code::Exposed && is_open(&one.subject));
         open.map(|finding| Reason {
             concern: Concern::Other,
-            subject: "keys".to_owned(),
+            subject: OPEN_KEYS.to_owned(),
             text: finding.text.clone(),
             remedy: "close it, and replace it if another user may have read it: rescue-kit explain RK0301".into(),
         })

@@ -2362,6 +2362,35 @@ fn the_hint_for_a_missing_key_of_a_ca_opens_it_to_no_user_and_an_open_one_is_nam
 }
 
 #[test]
+fn an_open_key_is_named_without_a_change_and_after_many_other_reasons() {
+    let script = r#"chmod 644 "$pki/ca.key"; rk run --yes >said; grep 'nothing to do' said; grep RK0301 said
+        for name in apiserver apiserver-etcd-client apiserver-kubelet-client front-proxy-client etcd/peer etcd/server etcd/healthcheck-client; do
+            rm "$pki/$name.key"
+        done
+        rk verify >said || [ $? = 3 ]; grep 'more: rescue-kit verify' said; grep RK0301 said"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn a_plain_copy_with_loose_modes_opens_no_key() {
+    let script = r#"cp -a root home/copy; chmod 700 home; chmod -R a+rX home/copy
+        rm "$pki/sa.key"; echo damaged | tee "$pki/ca.key" "$pki/apiserver.crt" root/etc/kubernetes/admin.conf
+        rk backup restore --plain-copy home/copy --yes; cmp "$pki/ca.key" home/copy/etc/kubernetes/pki/ca.key
+        [ "$(stat -c %a "$pki/ca.key" "$pki/sa.key" root/etc/kubernetes/admin.conf "$pki/apiserver.crt" | xargs)" = '600 600 600 644' ]"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_refusal_of_another_rotation_names_rollback_before_it_completes_a_leaked_one() {
+    let script = r"for out in leaked new; do rk ca rotate begin --out $out --yes; done
+        rk ca rotate trust --from leaked --yes
+        refused 'leaked, undo .* rollback' ca rotate trust --from new --yes
+        refused 'leaked, abandon .* rollback' ca rotate drop --yes
+        rk rollback --yes; rk ca rotate trust --from new --yes";
+    with_stick("ext4", script);
+}
+
+#[test]
 fn no_folder_hides_that_another_was_forged() {
     let script = r#"digest() { rk csr generate --all --only apiserver --out all/$1 | sed -n 's/^sha256 *//p'; }
         first=$(digest a) second=$(digest cp1)
@@ -2369,7 +2398,7 @@ fn no_folder_hides_that_another_was_forged() {
         rk csr sign all --node a,cp1 --sha256 $first,$second --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" 2>said || [ $? = 7 ]
         tr -s ' \n' ' ' <said | grep 'does not have the given digest'
         rm -r all/cp1/.apiserver.crt.new; echo damaged >all/cp1/apiserver.csr
-        refused 'cp1/apiserver.csr .* a/manifest.json does not have the given digest' csr sign all --node a,cp1 --sha256 $first,$second \
+        refused 'cp1/apiserver.csr .* a/manifest.json does not have the given digest.* hand it back: a, cp1' csr sign all --node a,cp1 --sha256 $first,$second \
             --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key""#;
     with_stick("ext4", script);
 }

@@ -59,7 +59,8 @@ fn a_kit_verifies_itself_without_arguments() {
         &["kit", "verify", &kit],
         Path::new("/"),
     )
-    .exits(3);
+    .exits(3)
+    .prints("the running program is not the one in the kit");
 }
 
 /// Whoever changes a file on a stick can also write a new list and delete the signatures.

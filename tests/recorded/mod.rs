@@ -252,6 +252,12 @@ fn nothing_is_called_well_on_a_node_without_a_quorum_or_with_a_failed_check() {
     assert!(!headline(&seen).contains("quorum"));
     let health = &mut seen.live.as_mut().unwrap().health;
     health.retain(|check| (check.kind, &*check.subject) != (CheckKind::Health, "etcd"));
+    // The API server keeps its connections while a user fills etcd's ports.
+    assert!(!headline(&seen).contains("quorum"));
+    let health = &mut seen.live.as_mut().unwrap().health;
+    health.retain(|check| {
+        (check.kind, &*check.subject) != (CheckKind::Readyz, "kube-apiserver etcd")
+    });
     assert!(headline(&seen).contains("not well: etcd has no quorum"));
 }
 

@@ -289,7 +289,12 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
     let mut terms = Terms {
         of_api_server: ApiServerNames::default(),
         names: args.allow_name.clone(),
-        subjects: args.allow_subject.clone(),
+        // A refusal shows a blank as an open box, and the operator pastes that.
+        subjects: args
+            .allow_subject
+            .iter()
+            .map(|name| name.replace('\u{2423}', " "))
+            .collect(),
         usages: args
             .allow_usage
             .iter()
@@ -530,10 +535,24 @@ fn refusal(signed: &Signed) -> Option<Failure> {
         0 => "refused; nothing was signed".to_owned(),
         count => format!("refused some requests; {count} request(s) were signed"),
     };
-    let mut failure = Failure::new(Exit::Refused, text, "");
+    let mut failure = Failure::new(Exit::Refused, text, refused_folders(&signed.requests));
     failure.ending.refusals = refusals.into();
     failure.ending.changed = count > 0;
     Some(failure)
+}
+
+/// The last hint, if several folders are refused: the refusals of one node can scroll away those of another.
+fn refused_folders(rows: &[Row]) -> String {
+    let refused = rows.iter().filter(|row| row.state == State::Refused);
+    let mut folders: Vec<String> = refused.map(|row| word(&row.folder)).collect();
+    folders.dedup();
+    if folders.len() < 2 {
+        return String::new();
+    }
+    format!(
+        "read the refusals of each before you hand it back: {}",
+        folders.join(", ")
+    )
 }
 
 fn payload(authority: &Authority, signed: &Signed) -> Map<String, Value> {

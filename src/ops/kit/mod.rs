@@ -228,6 +228,12 @@ fn clear(to: Destination, kit: &Kit) -> Result<(), StoreError> {
     to.unmake()
 }
 
+/// Only these are deleted of a former kit: a forged list can name the operator's backups, profiles and inventories, too.
+fn is_man_page(name: &str) -> bool {
+    let path = Path::new(name);
+    path.parent() == Some(Path::new("man")) && path.extension().is_some_and(|end| end == "1")
+}
+
 struct Kit {
     files: Vec<File>,
     sums: String,
@@ -257,14 +263,6 @@ impl Kit {
         self.files.iter().chain(&self.signatures)
     }
 
-    /// Whether the kit has files with this extension in this subdirectory. A forged list can name the operator's backups, too.
-    fn has_kind_of(&self, name: &str) -> bool {
-        let path = Path::new(name);
-        let mut own = self.files.iter().map(|file| Path::new(&file.name));
-        name.contains('/')
-            && own.any(|own| own.parent() == path.parent() && own.extension() == path.extension())
-    }
-
     /// The space that the kit needs, including both names of the list and some room for directories.
     fn bytes(&self) -> u64 {
         let all: usize = self.all().map(|file| file.bytes.len()).sum();
@@ -282,7 +280,7 @@ impl Kit {
         }
         // Another user of the directory may have written the list, and lead its names to files that he cannot delete.
         let rights = Disk::open(Path::new("/"))?.rights_in(&dir.path())?;
-        for name in obsolete.filter(|name| !kept.contains(name) && self.has_kind_of(name)) {
+        for name in obsolete.filter(|name| !kept.contains(name) && is_man_page(name)) {
             rights.act(|| dir.remove_file(name)).flatten()?;
         }
         let directories = list::directories(&self.files);

@@ -76,6 +76,7 @@ pub fn verify(
     } = kit;
     let listed: Vec<&(Digest, String)> = list.lines.iter().flatten().collect();
     let binary = listed.iter().find(|(_, name)| name == BINARY);
+    let is_changed = faults.iter().any(|fault| fault.name == BINARY);
     let mut verified = Verified {
         intact: false,
         finished: list.finished,
@@ -107,6 +108,7 @@ pub fn verify(
                     .to_owned(),
         });
     }
+    verified.running = verified.running.map(|is_listed| is_listed && !is_changed);
     verified.intact = list.finished && faults.is_empty() && verified.expected != Some(false);
     verified.faults = faults;
     Ok(verified)

@@ -396,10 +396,13 @@ impl OnNode<'_> {
                     "also trusts {}, because another rotation is not complete",
                     third.subject
                 );
-                refuse(
-                    text,
-                    "complete that rotation first: rescue-kit ca rotate drop",
-                )
+                // Completing it would leave a leaked key as the only one.
+                let hint = if self.generations.position() == Position::Trusted {
+                    "if that CA's key may have leaked, undo its phase trust on every node: rescue-kit rollback; otherwise complete that rotation first: rescue-kit ca rotate sign --from DIR"
+                } else {
+                    "complete that rotation first: rescue-kit ca rotate drop"
+                };
+                refuse(text, hint)
             },
             None => Ok(()),
         }
@@ -581,7 +584,7 @@ impl OnNode<'_> {
         }
         refuse(
             "still signs with the older of its two CAs",
-            "let the new one sign first: rescue-kit ca rotate sign --from DIR; to abandon the rotation: rescue-kit rollback",
+            "if the new key may have leaked, abandon the rotation: rescue-kit rollback; otherwise let the new one sign first: rescue-kit ca rotate sign --from DIR",
         )
     }
 
