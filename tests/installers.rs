@@ -304,14 +304,25 @@ fn a_staging_names_all_that_the_server_would_take_and_refuses_a_leaf() {
     let node = made("k3s");
     let out = node.root.with_file_name("new");
     let words = ["ca", "stage", "--out", &text(&out)];
-    node.run(&words).exits(0);
+    assert_eq!(node.run(&words).exits(0).stderr, "");
     let make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=his";
     let change = |script: String| other("sh", &["-ec", &script], &out.join("tls")).exits(0);
     change(format!("{make} -keyout service.key >>client-ca.crt"));
     node.run(&words)
         .exits(0)
         .prints("also trusts CN=his")
-        .prints("tls/service.key");
+        .prints("tls/service.key")
+        .says("warning: 2 of these files");
+    // Another CA under the name of the node's, and files that would scroll it away.
+    change(format!(
+        "{make} -keyout client-ca.key | cat - server-ca.crt >client-ca.crt; touch $(seq 40)"
+    ));
+    let said = node.run(&words).exits(0).says("42 of these files").stdout;
+    let end: Vec<&str> = said.lines().rev().take(20).collect();
+    assert!(
+        end.iter().any(|line| line.contains("has another key (")),
+        "{said}"
+    );
     change(format!(
         "{make} -addext basicConstraints=CA:FALSE -keyout server-ca.key | cat - client-ca.crt >server-ca.crt"
     ));

@@ -189,17 +189,32 @@ fn the_commands_in_contents_txt_work_with_the_files_of_the_kit() {
     }
 }
 
+/// The forger signs with keys of his own, so that the commands get as far as the list.
+const SIGN_FORGED: &str = r#"
+    ssh-keygen -q -t ed25519 -N '' -f ../ssh; echo "rescue-kit $(cat ../ssh.pub)" >allowed_signers
+    ssh-keygen -q -Y sign -n rescue-kit -f ../ssh <SHA256SUMS >SHA256SUMS.sshsig
+    openssl genpkey -algorithm ed25519 -out ../pem; openssl pkey -in ../pem -pubout -out signer.pub
+    openssl pkeyutl -sign -inkey ../pem -rawin -in SHA256SUMS -out SHA256SUMS.sig"#;
+
+#[test]
+fn the_commands_in_contents_txt_read_no_listed_file_outside_of_the_kit() {
+    for name in ["/dev/null", "../key.pub"] {
+        let bench = Bench::new();
+        let kit = bench.signed("kit");
+        let forge = format!("sha256sum {name} >>SHA256SUMS{SIGN_FORGED}");
+        other("sh", &["-ec", &forge], &kit).exits(0);
+        let list = fs::read_to_string(kit.join("CONTENTS.txt")).unwrap();
+        let ran = other("sh", &["-ec", &commands(&list, "Is it whole")[0]], &kit).exits(1);
+        ran.prints("Good \"rescue-kit\" signature").prints("FAILED");
+    }
+}
+
 #[test]
 fn no_command_in_contents_txt_prints_the_escape_sequence_of_a_listed_name() {
     let bench = Bench::new();
     let kit = bench.signed("kit");
-    // The forger signs with keys of his own, so that the commands get as far as the list.
-    let forge = r#"name=$(printf '\033[8m rescue-kit'); touch "$name"; sha256sum "$name" >>SHA256SUMS; echo changed >"$name"
-        ssh-keygen -q -t ed25519 -N '' -f ../ssh; echo "rescue-kit $(cat ../ssh.pub)" >allowed_signers
-        ssh-keygen -q -Y sign -n rescue-kit -f ../ssh <SHA256SUMS >SHA256SUMS.sshsig
-        openssl genpkey -algorithm ed25519 -out ../pem; openssl pkey -in ../pem -pubout -out signer.pub
-        openssl pkeyutl -sign -inkey ../pem -rawin -in SHA256SUMS -out SHA256SUMS.sig"#;
-    other("sh", &["-ec", forge], &kit).exits(0);
+    let forge = r#"name=$(printf '\033[8m rescue-kit'); touch "$name"; sha256sum "$name" >>SHA256SUMS; echo changed >"$name""#;
+    other("sh", &["-ec", &format!("{forge}{SIGN_FORGED}")], &kit).exits(0);
     let list = fs::read_to_string(kit.join("CONTENTS.txt")).unwrap();
     let ran = other("sh", &["-ec", &commands(&list, "Is it whole")[0]], &kit).exits(1);
     let ran = ran.prints("Good \"rescue-kit\" signature");

@@ -9,6 +9,22 @@ use std::process::{Command, Stdio};
 use crate::cases::assert_golden;
 use crate::harness::{BINARY, run};
 
+/// It then asks `localhost:8080`, and writes files where the answers say.
+#[test]
+fn advice_with_kubectl_warns_of_running_it_without_a_kubeconfig() {
+    let note = "without a kubeconfig, kubectl asks a port that any user can open";
+    run(&["explain", "failed calling webhook"], &[])
+        .exits(0)
+        .says(note);
+    assert!(
+        !run(&["explain", "RK0025"], &[])
+            .exits(0)
+            .prints("systemd-run --wait --uid")
+            .stderr
+            .contains(note)
+    );
+}
+
 /// Error messages, each with the first runbook entry that explains it.
 const PASTED: [(&str, &str); 41] = [
     (

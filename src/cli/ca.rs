@@ -11,7 +11,7 @@ use crate::cli::args::{
 use crate::cli::context::Context;
 use crate::cli::error::Failure;
 use crate::cli::exit::Exit;
-use crate::cli::terminal::{stderr, stdout};
+use crate::cli::terminal::{stderr, stdout, warning};
 use crate::cli::{config, execution, preview, run};
 use crate::diagnose::listing::rotation as listing;
 use crate::node::inventory::Inventory;
@@ -71,9 +71,18 @@ fn stage(context: &Context, out: &Path) -> Result<Exit, Failure> {
     // Its servers would take any CA that is there.
     config::refuse_foreign_place(out)?;
     let staged = stage_ca::stage(&context.target()?, out)?;
+    let warn = || {
+        if staged.unknown > 0 {
+            warning(&format!(
+                "{} of these files bring a CA or key that this node does not have, or are not checked; the server takes them, so first compare each with its original",
+                staged.unknown
+            ));
+        }
+    };
     if context.json() {
         let payload = json!({ "files": staged.files, "next": staged.next, "token": staged.token });
         context.answer("ca", None, true, payload);
+        warn();
         return Ok(Exit::Done);
     }
     let exit = report(context, &staged.files);
@@ -83,6 +92,7 @@ fn stage(context: &Context, out: &Path) -> Result<Exit, Failure> {
         "next    on this server: {take}\n        then on every server, and last on the agents: {restart}\n        \
          A node whose token begins with K10 first needs the new one: {token}\n"
     ));
+    warn();
     Ok(exit)
 }
 

@@ -168,7 +168,7 @@ impl EndsProgram for StoreError {
             },
             Self::Refused { .. } => "look at what is there; correct it, or move it away",
             Self::RootOfUser { .. } => {
-                "run rescue-kit as that user, or copy the node's files again, into a directory of root's"
+                "run rescue-kit as that user (with systemd-run --uid, never with su), or copy the node's files again, into a directory of root's"
             },
             Self::Others { .. } => "name a directory that only you or root can change",
             // Not with that kubeconfig: kubectl may find a program to run in it that rescue-kit does not see.

@@ -9,6 +9,7 @@ use crate::cli::error::{Failure, meant};
 use crate::cli::exit::Exit;
 use crate::cli::terminal::{stderr, stdout};
 use crate::diagnose::runbook::{self, Entry, Page};
+use crate::report::hint::about_kubectl;
 use crate::report::text::{Paint as _, Tone};
 
 /// At most this many bytes of stdin are read: enough for a day's log of a failing kubelet.
@@ -35,7 +36,7 @@ pub(super) fn explain(context: &Context, words: &[String]) -> Result<Exit, Failu
     } else {
         let pages = pages.iter().map(|page| page_text(context, page));
         let errors = errors.iter().map(|error| error_text(context, error));
-        stdout(&pages.chain(errors).collect::<Vec<_>>().join("\n"));
+        print(pages.chain(errors));
     }
     Ok(Exit::Done)
 }
@@ -83,10 +84,15 @@ fn of_space(context: &Context, name: &str) -> Result<Exit, Failure> {
     if context.json() {
         context.answer("runbook", None, false, json!({ "spaces": [space] }));
     } else {
-        let pages = space.pages.iter().map(|page| page_text(context, page));
-        stdout(&pages.collect::<Vec<_>>().join("\n"));
+        print(space.pages.iter().map(|page| page_text(context, page)));
     }
     Ok(Exit::Done)
+}
+
+fn print(pages: impl Iterator<Item = String>) {
+    let text = pages.collect::<Vec<_>>().join("\n");
+    stdout(&text);
+    stderr(&about_kubectl(0, &text));
 }
 
 fn read_stdin() -> Result<String, Failure> {

@@ -34,6 +34,8 @@ pub struct Staged {
     pub next: [String; 2],
     /// The file with the token for agents. A token may contain the digest of a CA, which changes.
     pub token: PathBuf,
+    /// How many of the files have a CA or key that the node does not have, or are not checked.
+    pub unknown: usize,
 }
 
 /// Renews each CA that the directory lacks, and checks all as the server will.
@@ -64,7 +66,7 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
         places.push(cert.zip(key).ok_or_else(no_key)?);
     }
     let mut files = Vec::new();
-    let mut is_forced = false;
+    let (mut is_forced, mut unknown) = (false, 0);
     for (authority, (cert, key)) in inventory.authorities.iter().zip(&places) {
         let half = |error| {
             if files.is_empty() {
@@ -84,19 +86,24 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
         if !cert.exists() {
             renew(target, authority, inventory.at, (cert, key)).map_err(half)?;
         }
-        let (made, is_successor) = check(authority, inventory.at, (cert, key))?;
-        is_forced |= !is_successor;
-        files.push(made);
+        let checked = check(authority, inventory.at, (cert, key))?;
+        is_forced |= !checked.is_successor;
+        unknown += usize::from(checked.is_unknown);
+        files.push(checked.made);
     }
     // Another user may have made the directory meanwhile.
     refuse_files_of_others(&host, &absolute(out))?;
-    files.extend(other_files(&host, out, &places)?);
+    // First, because many of them would scroll the CAs away.
+    let others = other_files(&host, out, &places)?;
+    unknown += others.len();
+    files.splice(..0, others);
     let force = if is_forced { " --force" } else { "" };
     let take = format!("{} {}{force}", software.rotate_ca, quoted_path(out));
     Ok(Staged {
         files,
         next: [take, software.restart.clone()],
         token: own.join("token"),
+        unknown,
     })
 }
 
@@ -204,13 +211,20 @@ fn renew(
     Ok(())
 }
 
-/// Checks a new CA as the server does, and describes it. Also returns whether the old CA vouches for it: without that, the server has to be told to
-/// take it.
+struct Checked {
+    made: Made,
+    /// Whether the old CA vouches for it. Without that, the server has to be told to take it.
+    is_successor: bool,
+    /// Whether the file has a certificate for a key that the node does not trust yet.
+    is_unknown: bool,
+}
+
+/// Checks a new CA as the server does, and describes it.
 fn check(
     authority: &AuthorityState,
     at: Utc,
     (cert, key): (&Path, &Path),
-) -> Result<(Made, bool), CaError> {
+) -> Result<Checked, CaError> {
     let host = Disk::open(Path::new("/"))?;
     for path in [cert, key] {
         host.refuse_others(&absolute(path))?;
@@ -250,6 +264,8 @@ fn check(
     let old = chain_of(authority)?;
     let is_successor = chain::way(new, others, old, &signed).is_ok();
     let mut what = vec![format!("{} until {}", new.subject, new.not_after.date())];
+    let is_unknown = |cert: &Cert| old.iter().all(|own| own.spki != cert.spki);
+    what.extend(is_unknown(new).then(|| format!("has another key ({})", new.sha256())));
     let added = others.iter().filter(|cert| !old.contains(cert));
     what.extend(added.map(|cert| format!("also trusts {} ({})", cert.subject, cert.sha256())));
     if !is_successor {
@@ -260,7 +276,11 @@ fn check(
         what: what.join("; "),
         sha256: None,
     };
-    Ok((made, is_successor))
+    Ok(Checked {
+        made,
+        is_successor,
+        is_unknown: all.iter().any(is_unknown),
+    })
 }
 
 fn chain_of(authority: &AuthorityState) -> Result<&[Cert], CaError> {

@@ -26,7 +26,7 @@ pub(super) fn why_unable_to_sign(
         if is_foreign(authority, inventory) {
             let why = "signed none of this node's certificates: it belongs to another cluster";
             let remedy =
-                Remedy::from("put this cluster's own CA back as the owner of its directory, and compare its sha256sum")
+                Remedy::from("put this cluster's own CA back as the owner of its directory (with systemd-run --uid, never with su), and compare its sha256sum")
                     .or("remove the certificates that this CA did not sign");
             return Some((Code::CaUnusable, about(cert, why.to_owned()), remedy));
         }

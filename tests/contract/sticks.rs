@@ -2391,6 +2391,15 @@ fn the_refusal_of_another_rotation_names_rollback_before_it_completes_a_leaked_o
 }
 
 #[test]
+fn new_keys_on_a_stick_are_called_leaked() {
+    let script = r"for what in ca sa; do
+            rk $what rotate begin --out $what --yes; cp -r $what stick/
+            refused 'whoever had it has the keys' $what rotate trust --from stick/$what --yes
+        done";
+    with_stick("ext4", script);
+}
+
+#[test]
 fn no_folder_hides_that_another_was_forged() {
     let script = r#"digest() { rk csr generate --all --only apiserver --out all/$1 | sed -n 's/^sha256 *//p'; }
         first=$(digest a) second=$(digest cp1)
@@ -2398,7 +2407,7 @@ fn no_folder_hides_that_another_was_forged() {
         rk csr sign all --node a,cp1 --sha256 $first,$second --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key" 2>said || [ $? = 7 ]
         tr -s ' \n' ' ' <said | grep 'does not have the given digest'
         rm -r all/cp1/.apiserver.crt.new; echo damaged >all/cp1/apiserver.csr
-        refused 'cp1/apiserver.csr .* a/manifest.json does not have the given digest.* hand it back: a, cp1' csr sign all --node a,cp1 --sha256 $first,$second \
+        refused 'cp1/apiserver.csr .* a/manifest.json does not have the given digest.* hint: 2 folders are refused[^:]*$' csr sign all --node a,cp1 --sha256 $first,$second \
             --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$pki/ca.key""#;
     with_stick("ext4", script);
 }

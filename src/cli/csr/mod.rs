@@ -541,18 +541,17 @@ fn refusal(signed: &Signed) -> Option<Failure> {
     Some(failure)
 }
 
-/// The last hint, if several folders are refused: the refusals of one node can scroll away those of another.
+/// The last hint, if several folders are refused: the refusals of one node can scroll away those of another. It has no names, because
+/// whoever had the stick could call a folder `--without-digest`.
 fn refused_folders(rows: &[Row]) -> String {
     let refused = rows.iter().filter(|row| row.state == State::Refused);
-    let mut folders: Vec<String> = refused.map(|row| word(&row.folder)).collect();
-    folders.dedup();
-    if folders.len() < 2 {
-        return String::new();
+    let folders: std::collections::BTreeSet<&String> = refused.map(|row| &row.folder).collect();
+    match folders.len() {
+        0 | 1 => String::new(),
+        count => format!(
+            "{count} folders are refused; read all refusals above before you hand any of them back"
+        ),
     }
-    format!(
-        "read the refusals of each before you hand it back: {}",
-        folders.join(", ")
-    )
 }
 
 fn payload(authority: &Authority, signed: &Signed) -> Map<String, Value> {

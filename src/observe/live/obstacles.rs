@@ -173,7 +173,7 @@ pub(crate) fn of_kubelet(disk: &Disk, profile: &Profile) -> Vec<Obstacle> {
         obstacle(
             "/run",
             text,
-            "delete what fills it as its owner, not as root",
+            "delete what fills it as its owner, not as root (with systemd-run --uid, never with su)",
         )
     });
     let mount = kubelet::unreadable_mount().map(|what| {
@@ -183,7 +183,7 @@ pub(crate) fn of_kubelet(disk: &Disk, profile: &Profile) -> Vec<Obstacle> {
         obstacle(
             "mounts",
             text,
-            "unmount it (that of a user as that user, not as root)",
+            "unmount it (that of a user as that user, not as root; with systemd-run --uid, never with su)",
         )
     });
     let groups = kubelet::unwatchable_groups().map(|what| {

@@ -111,7 +111,7 @@ fn recipe(
                 "{at} cannot be read, so the request for {} cannot name its CA",
                 credential.id
             ),
-            remedy: "put the CA's certificate there as the owner of its directory and compare its sha256sum, or leave out the certificates that it signs: --skip".into(),
+            remedy: "put the CA's certificate there as the owner of its directory (with systemd-run --uid, never with su) and compare its sha256sum, or leave out the certificates that it signs: --skip".into(),
         });
     }
     recipe::recipe(credential, inventory, &target.profile, policy)
