@@ -785,8 +785,10 @@ fn revoking_in_a_copied_tree_deletes_no_file_of_this_host() {
     }
     assert_ne!(forged, text);
     node.write(&journal, forged);
-    node.run(&["kubeconfig", "break-glass", "--revoke", "--yes"])
+    let gone = [("KUBECONFIG", "/no/such/file")];
+    node.run_with(&["kubeconfig", "break-glass", "--revoke", "--yes"], &gone)
         .exits(0)
+        .says("the file in KUBECONFIG is gone")
         .prints("its kubeconfig stays");
     assert!(out.exists());
     // Nor does it choose the files that are read.

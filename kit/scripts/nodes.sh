@@ -13,7 +13,7 @@ if [ $# -lt 3 ]; then
 	sed -n 's/^# usage: //p' "$0" >&2
 	exit 2
 fi
-kit=$(cd "$(dirname "$0")/.." && pwd)
+kit=$(CDPATH='' cd "$(dirname "$0")/.." && pwd)
 operator=$1 ticket=$2 program=${RESCUE_KIT_PATH:-/usr/local/sbin/rescue-kit}
 shift 2
 for host; do

@@ -14,7 +14,7 @@ use crate::cli::execution::{
 };
 use crate::cli::exit::Exit;
 use crate::cli::granted::{absolute, new_kubeconfig, refuse_taken, with_options, write_calendar};
-use crate::cli::terminal::{document, stderr, stdout};
+use crate::cli::terminal::{document, stderr, stdout, warning};
 use crate::diagnose::remedy::Remedy;
 use crate::host::clock;
 use crate::host::fs::rights::NOBODY;
@@ -340,6 +340,13 @@ fn revoke(context: &Context, args: &BreakGlassArgs, run: Option<&str>) -> Result
         context.answer("break-glass", None, true, payload);
     } else {
         stdout(&taken.iter().map(revoked).collect::<String>());
+        if std::env::var_os("KUBECONFIG")
+            .is_some_and(|named| !std::env::split_paths(&named).any(|path| path.exists()))
+        {
+            warning(
+                "the file in KUBECONFIG is gone; name another one, or kubectl asks a port that any user can open",
+            );
+        }
     }
     Ok(Exit::Done)
 }

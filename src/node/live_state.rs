@@ -126,6 +126,8 @@ pub enum ObstacleKind {
     Mount,
     /// etcd refuses writes (NOSPACE, CORRUPT).
     Etcd,
+    /// A Node in the API makes the controller manager exit at its start.
+    Node,
     /// Another process listens on the port of a component that does not run.
     Port,
     /// A unit is masked or does not exist.

@@ -151,6 +151,13 @@ fn obstacles(access: &Access) -> Vec<Check> {
         (ObstacleKind::Runtime, "container runtime", pods),
         (ObstacleKind::Image, "images", pods),
         (ObstacleKind::Mount, "mounts", pods),
+        (
+            ObstacleKind::Node,
+            "nodes",
+            live.obstacles
+                .iter()
+                .any(|one| one.kind == ObstacleKind::Node),
+        ),
     ];
     let kinds = kinds.into_iter().filter(|(_, _, is_asked)| *is_asked);
     kinds

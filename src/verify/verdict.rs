@@ -265,7 +265,7 @@ fn obstacles(verification: &Verification, inventory: &Inventory) -> Vec<Reason> 
     let of_host = live
         .obstacles
         .iter()
-        .filter(|one| one.kind == ObstacleKind::Host);
+        .filter(|one| matches!(one.kind, ObstacleKind::Host | ObstacleKind::Node));
     let all = taken
         .map(|one| (one, Concern::Node))
         .chain(live.hiding().map(|one| (one, of_hidden)))

@@ -209,6 +209,43 @@ fn q_an_alarm_of_an_etcd_that_was_down_is_named_when_it_runs_again() {
     lab.assert_recovered("cp1");
 }
 
+/// A worker can register so with its own credential.
+#[test]
+fn q_a_node_with_a_foreign_range_for_pods_is_named_before_and_after_the_expiry() {
+    let lab = ControlPlane::one();
+    let flags = r"--allocate-node-cidrs=true\n    - --cluster-cidr=10.244.0.0/16";
+    lab.shell("cp1", &format!("sed -i 's|- kube-controller-manager$|&\\n    - {flags}|' /etc/kubernetes/manifests/kube-controller-manager.yaml"));
+    lab.wait("range of cp1", || {
+        lab.kubectl(
+            "cp1",
+            &["get", "node", "cp1", "-o", "jsonpath={.spec.podCIDR}"],
+        )
+        .stdout
+        .starts_with("10.244.")
+    });
+    assert!(!lab.kit("cp1", &["inspect"]).stdout.contains("RK0026"));
+    let node = r#"{"apiVersion":"v1","kind":"Node","metadata":{"name":"w1"},"spec":{"podCIDR":"10.9.9.0/24"}}"#;
+    lab.shell("cp1", &format!("echo '{node}' | kubectl create -f -"));
+    let named = "the Node w1 has the pod range 10.9.9.0/24";
+    lab.kit("cp1", &["verify"]).says("works, but").says(named);
+    lab.kit("cp1", &["verify", "--cold-start"])
+        .exits(3)
+        .says(named);
+    lab.kit("cp1", &["run", "--all", "--yes"])
+        .exits(5)
+        .says("RK0026");
+    lab.lab("expire", &[]);
+    lab.lab("power-cycle", &[]);
+    let failed = lab.kit("cp1", &["run", "--yes"]).exits(7);
+    failed
+        .says(named)
+        .says("kubectl delete node w1")
+        .says("rescue-kit resume");
+    lab.kubectl("cp1", &["delete", "node", "w1"]).ok();
+    lab.kit("cp1", &["resume", "--yes"]).exits(0);
+    lab.assert_recovered("cp1");
+}
+
 #[test]
 fn q_a_rollback_stops_nothing_that_would_not_start_again() {
     let lab = ControlPlane::one();

@@ -9,7 +9,7 @@ use crate::host::clock;
 use crate::node::live_state::Obstacle;
 use crate::node::profile::Consumer;
 use crate::observe::clients::with_causes;
-use crate::observe::live::obstacles;
+use crate::observe::live::{health, obstacles};
 
 /// How often to tell what is awaited, so that a log has a line at least every ten seconds.
 const TELL: Duration = Duration::from_secs(9);
@@ -92,7 +92,8 @@ impl ProcessController<'_> {
         answer.unwrap_or_else(|why| Err(failed(why)))
     }
 
-    /// What a user did to the node since the plan explains why the kubelet or a pod does not start, but no other failure.
+    /// What a user did to the node since the plan explains why the kubelet or a pod does not start, and a Node in the API why a
+    /// controller does not keep running. They explain no other failure.
     fn cause(&self, wait: &Wait, why: GateError) -> GateError {
         let is_down = wait.consumer.is_some()
             && matches!(
@@ -100,7 +101,17 @@ impl ProcessController<'_> {
                 GateError::KubeletExits(_) | GateError::Starting | GateError::Stopped
             );
         let obstacles = is_down.then(|| obstacles::of_kubelet(self.disk, self.profile));
-        match obstacles.into_iter().flatten().next() {
+        let is_unsteady = matches!(
+            why,
+            GateError::Exits { .. }
+                | GateError::FormerHolder(_)
+                | GateError::Restarted(_)
+                | GateError::TooFewRenewals(_)
+                | GateError::TooShort
+                | GateError::Unheld { .. }
+        );
+        let of_api = || is_unsteady.then(|| health::foreign_node(&self.access()))?;
+        match obstacles.into_iter().flatten().next().or_else(of_api) {
             Some(Obstacle { text, hint, .. }) => GateError::Refused {
                 text: format!("{why}; {text}"),
                 hint,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::cli::config::{
-    OF_ANOTHER, authorities, foreign, is_readable_by_all, refuse_changeable,
+    OF_ANOTHER, authorities, copy, foreign, is_readable_by_all, name_a_copy,
     refuse_changeable_with, refuse_uncomparable, unchangeable, unusable,
 };
 use crate::cli::error::Failure;
@@ -49,14 +49,14 @@ pub fn successors(
 fn refuse_open<'a>(dir: &Path, ids: impl Iterator<Item = &'a String>) -> Result<(), Failure> {
     const HINT: &str = "if another user may have read a key there, undo `trust` where it is done (`rollback`), and make new ones with `begin`; copy the directory only into root's home: scp -rp DIR root@NODE:";
     let mut keys = ids.map(|id| dir.join(format!("{id}.key")));
-    if !matches!(foreign(dir), Ok(None)) {
-        return refuse_changeable(dir).map_err(|mut failure| {
-            if keys.any(|key| key.is_file()) {
-                let hint = &failure.ending.remedy;
-                failure.ending.remedy = format!("unless that disk is encrypted, whoever had it has the keys: make new ones with `begin`; otherwise {hint}").into();
-            }
-            failure
-        });
+    // One look only: a user can exchange his directory before a second one.
+    if let Some(place) = foreign(dir)? {
+        let mut failure = name_a_copy(&copy(dir), place);
+        if keys.any(|key| key.is_file()) {
+            let hint = &failure.ending.remedy;
+            failure.ending.remedy = format!("unless that disk is encrypted, whoever had it has the keys: make new ones with `begin`; otherwise {hint}").into();
+        }
+        return Err(failure);
     }
     // Not the hint to copy it: a user may have made the files into which the keys were written, and can hide that from a second look.
     let refusal = |text| Failure::new(Exit::Refused, text, HINT);

@@ -93,6 +93,9 @@ pub enum Code {
     /// `/run` is full, or the kubelet cannot read the mounts or the control groups.
     #[serde(rename = "RK0025")]
     Host,
+    /// A Node in the API makes the controller manager exit at its start.
+    #[serde(rename = "RK0026")]
+    Node,
     /// A run stopped half-way. No other run may begin before it is finished or rolled back.
     #[serde(rename = "RK0022")]
     Unfinished,
@@ -331,6 +334,7 @@ fn class(code: Code) -> u8 {
         Code::Unfinished | Code::Clock => 0,
         Code::Disk
         | Code::Host
+        | Code::Node
         | Code::Systemd
         | Code::Runtime
         | Code::Manifest

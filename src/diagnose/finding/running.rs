@@ -21,6 +21,7 @@ impl Finding {
             ObstacleKind::Image => Code::Image,
             ObstacleKind::Mount => Code::Mount,
             ObstacleKind::Etcd => Code::Etcd,
+            ObstacleKind::Node => Code::Node,
             ObstacleKind::Port => Code::Port,
             ObstacleKind::StartLimit => Code::StartLimit,
             ObstacleKind::Unit => Code::Unit,

@@ -81,7 +81,7 @@ pub(in crate::plan) fn turn(
         ),
         (Phase::Drop, _) if new_key != signing => refuse(
             "still signs with the former key",
-            "on every control plane first: rescue-kit sa rotate sign --from DIR",
+            "if the new key may have leaked, abandon the rotation: rescue-kit rollback; otherwise on every control plane first: rescue-kit sa rotate sign --from DIR",
         ),
         (Phase::Drop, _) => {
             let keys = pair.public_keys.iter().filter(own);

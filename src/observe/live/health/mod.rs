@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod copies;
+mod pod_ranges;
 pub(crate) mod proof;
 pub(crate) mod serving;
 pub(crate) mod worker;
@@ -38,13 +39,16 @@ pub(super) fn look(access: &Access, depth: Depth, live: &mut Live) {
     let has = |role: Role| access.profile.with_role(role).is_some();
     let seen = &*live;
     let silent = silent_member(access, seen);
-    let questions: [(bool, &(dyn Fn() -> _ + Sync)); 4] = [
+    let questions: [(bool, &(dyn Fn() -> _ + Sync)); 5] = [
         (has(Role::Etcd), &|| etcd(access, silent.as_deref(), depth)),
         (true, &|| {
             members(access, seen, depth == Depth::Proof || silent.is_none())
         }),
         (has(Role::ApiServer) && depth != Depth::Local, &|| {
             api(access, depth)
+        }),
+        (has(Role::ApiServer) && depth != Depth::Local, &|| {
+            (Vec::new(), foreign_node(access).into_iter().collect())
         }),
         (
             !has(Role::ApiServer) && access.profile.kubelet_reports(),
@@ -208,6 +212,11 @@ fn of_member(access: &Access, member: &Member, at: SocketAddr) -> Check {
         },
         Ok(Err(error)) => Check::unchecked(CheckKind::Health, &subject, with_causes(&error)),
     }
+}
+
+/// A Node that keeps the controller manager from starting, if the API server answers.
+pub(crate) fn foreign_node(access: &Access) -> Option<Obstacle> {
+    pod_ranges::obstacle(&access.inventory.facts, || access.kube(TIMEOUT).ok())
 }
 
 fn api(access: &Access, depth: Depth) -> Asked {
