@@ -198,7 +198,7 @@ const SIGN_FORGED: &str = r#"
 
 #[test]
 fn the_commands_in_contents_txt_read_no_listed_file_outside_of_the_kit() {
-    for name in ["/dev/null", "../key.pub"] {
+    for name in ["/dev/null", "man/../../key.pub"] {
         let bench = Bench::new();
         let kit = bench.signed("kit");
         let forge = format!("sha256sum {name} >>SHA256SUMS{SIGN_FORGED}");

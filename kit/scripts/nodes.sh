@@ -103,8 +103,6 @@ fetch_audits() {
 			echo "nodes: cannot copy the audit of $run from $1, or it is larger than 8 MiB" >&2
 			exit 1
 		}
-		# Ansible reads any text as an inventory if it lies below a directory that is given to -i.
-		[ "$(od -An -N2 -tx1 "$work/audit")" = ' 1f 8b' ] || continue
 		copy=audits/$1/$run
 		# After a rollback, a run has a second audit. The node must not replace the first.
 		[ ! -e "$copy.tar.gz" ] || cmp -s "$work/audit" "$copy.tar.gz" || copy=$copy.$(sha256sum <"$work/audit" | cut -c 1-16)

@@ -209,13 +209,13 @@ impl Backup {
         self.files.get(&entry_name(place))
     }
 
-    /// Closes the files with keys that all can read, except those that `may_be_open` names.
-    pub fn close_keys(&mut self, may_be_open: impl Fn(&Path) -> bool) {
+    /// Closes the files with keys that all can read, except those of which `is_open` says that they are so on the node.
+    pub fn close_keys(&mut self, is_open: impl Fn(&Path, &Version) -> bool) {
         for (place, version) in &mut self.manifest.entries {
-            let has_key = |text: &Zeroizing<Vec<u8>>| !matches!(public_key(text), KeyInFile::None);
+            let has_key = |text: &Zeroizing<Vec<u8>>| pem::key_lines(text) > 0 || hides_key(text);
             if version.meta.mode & 0o004 != 0
                 && self.files.get(&entry_name(place)).is_some_and(has_key)
-                && !may_be_open(place.path())
+                && !is_open(place.path(), version)
             {
                 version.meta.mode &= 0o700;
                 version.meta.attributes.remove("system.posix_acl_access");

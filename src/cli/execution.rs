@@ -147,10 +147,12 @@ fn without_run(
     let fails =
         |check: &Check| matches!(check.outcome, Outcome::Fail(_)) && is_asked(&check.subject);
     let has_open_key = open_keys(inventory).next().is_some();
+    let mut counts = true;
     let verdict = of_running(inventory, &target.profile).or_else(|| {
         let seen = verify::verify(inventory);
-        let is_broken = seen.checks.iter().any(fails);
-        (is_broken || has_open_key).then(|| judge(&seen, inventory, &target.profile, None))
+        // Of files, only those count for which the operator asked.
+        counts = seen.checks.iter().any(fails);
+        (counts || has_open_key).then(|| judge(&seen, inventory, &target.profile, None))
     });
     // Then nobody knows whether a component still has to be restarted.
     let is_hidden = inventory
@@ -180,7 +182,7 @@ fn without_run(
             stdout(&format!("\n{}", report::verdict::verdict(verdict, paint)));
         }
     }
-    if said.as_ref().is_some_and(is_broken) {
+    if counts && said.as_ref().is_some_and(is_broken) {
         Exit::Attention
     } else {
         Exit::Done

@@ -1,7 +1,7 @@
 //! `inspect`: lists the node's certificates and what is broken, with the first cause.
 
 use crate::diagnose::defect::RenewBefore;
-use crate::diagnose::finding::{self, Code, Finding};
+use crate::diagnose::finding::{self, Code, Finding, Severity};
 use crate::diagnose::remedy::Remedy;
 use crate::host::fs::StoreError;
 use crate::node::inventory::Inventory;
@@ -15,7 +15,7 @@ pub struct Inspection {
     pub findings: Vec<Finding>,
     /// The finding that explains the others.
     pub cause: Option<String>,
-    /// Why the running node is not well, if there is no cause.
+    /// Why the running node is not well.
     pub failure: Option<String>,
 }
 
@@ -36,21 +36,18 @@ pub fn inspect_node(target: &Target, renew_before: RenewBefore) -> Result<Inspec
     let now = inventory.at;
     let active = left.standing.iter();
     findings.extend(active.map(|grant| Finding::of_active_grant(grant, now)));
+    let failure = verdict::failure(&inventory, &target.profile);
+    // The exit code, the metrics and the page of all hosts know only findings. The metrics leave out those about disks.
+    let reports_it = |one: &Finding| {
+        one.severity == Severity::Critical && one.code != Code::Disk
+            || matches!(one.code, Code::Unwell | Code::Peer)
+            || failure.as_ref() == Some(&one.text)
+    };
+    if !findings.iter().any(reports_it) {
+        findings.extend(failure.clone().map(Finding::of_failure));
+    }
     finding::sort(&mut findings, &target.profile);
     let cause = finding::cause(&findings, &target.profile);
-    let failure = match cause {
-        Some(_) => None,
-        None => verdict::failure(&inventory, &target.profile),
-    };
-    // The exit code, the metrics and the page of all hosts know only findings, and a silent port has none of its own.
-    if let Some(text) = &failure
-        && !findings
-            .iter()
-            .any(|one| one.text == *text || matches!(one.code, Code::Unwell | Code::Peer))
-    {
-        findings.push(Finding::of_failure(text.clone()));
-        finding::sort(&mut findings, &target.profile);
-    }
     Ok(Inspection {
         inventory,
         findings,

@@ -217,9 +217,9 @@ pub fn read_copy(target: &Target, directory: &Path) -> Result<Backup, RescueErro
     }
     let seen = target.observe(false, Depth::Files)?;
     // A copy in a closed directory may have any modes.
-    backup.close_keys(|path| {
+    backup.close_keys(|path, copy| {
         seen.version(path)
-            .is_some_and(|own| own.meta.mode & 0o004 != 0)
+            .is_some_and(|own| own.sha256 == copy.sha256 && own.meta.mode & 0o004 != 0)
     });
     let own = seen.node;
     // Without a machine-id, the CA identifies a node, and it may have been replaced since.

@@ -11,7 +11,7 @@ use crate::diagnose::{not_reloaded, quorum};
 use crate::node::inventory::{CredentialState, Inventory, KeyChange, Placement};
 use crate::node::live_state::{Check, CheckKind, Live, Member, Obstacle, ObstacleKind, Outcome};
 use crate::node::location::Observed;
-use crate::node::profile::{Consumer, Profile, Reads, RestartKind, Role};
+use crate::node::profile::{CONTROLLER_MANAGER, Consumer, Profile, Reads, RestartKind, Role};
 use crate::pki::name::command_line;
 use crate::plan::rotation::Rotation;
 use crate::plan::step::{
@@ -670,6 +670,12 @@ pub(super) fn blocking_obstacles<'a>(
         ObstacleKind::Unit => is_started(&obstacle.subject),
         // With expired certificates, etcdctl cannot clear the alarm.
         ObstacleKind::Etcd => !restarts.converge.is_empty(),
+        // The controller manager exits when it loses its lease.
+        ObstacleKind::Node => profile.consumer.iter().any(|one| {
+            let is_needed = one.id == CONTROLLER_MANAGER
+                || matches!(one.role, Some(Role::ApiServer | Role::Etcd));
+            is_needed && restarts.starts(&one.id)
+        }),
         _ => acts || !is_about_processes(obstacle),
     });
     forbidding.collect()

@@ -96,19 +96,18 @@ class AnswersOfNodes(unittest.TestCase):
         self.assertEqual((ran.returncode, set(rescue_kit.unpacked(ran.stdout))), (1, {"all-audits", "command", "start"}))
 
     def test_only_new_audits_are_written(self):
-        second = b"\x1f\x8bsecond"
         with tempfile.TemporaryDirectory() as audits:
             pathlib.Path(audits, "known.tar.gz").write_text("first")
             action = mock.Mock(options={"audits": audits}, audits=lambda: pathlib.Path(audits))
             names = ("audits/known.tar.gz", "audits/new.tar.gz", "audits/other", "audits/../x.tar.gz", "work/y.tar.gz")
-            rescue_kit.ActionModule.keep_audits(action, dict.fromkeys(names, second) | {"audits/hosts.tar.gz": b"[all:vars]"})
-            written = {file.name: file.read_bytes() for file in pathlib.Path(audits).iterdir()}
-        self.assertEqual(written, {"known.tar.gz": b"first", "known.5ed2cab63acb4a3b.tar.gz": second, "new.tar.gz": second})
+            rescue_kit.ActionModule.keep_audits(action, dict.fromkeys(names, b"second"))
+            written = {file.name: file.read_text() for file in pathlib.Path(audits).iterdir()}
+        self.assertEqual(written, {"known.tar.gz": "first", "known.16367aacb67a4a01.tar.gz": "second", "new.tar.gz": "second"})
 
     def test_a_node_cannot_write_countless_audits(self):
         with tempfile.TemporaryDirectory() as audits:
             action = mock.Mock(options={"audits": audits}, audits=lambda: pathlib.Path(audits))
-            rescue_kit.ActionModule.keep_audits(action, {f"audits/{number}.tar.gz": b"\x1f\x8b" for number in range(1000)})
+            rescue_kit.ActionModule.keep_audits(action, {f"audits/{number}.tar.gz": b"x" for number in range(1000)})
             self.assertEqual(len(list(pathlib.Path(audits).iterdir())), 256)
 
     def test_the_signer_can_answer_for_thousands_of_workers(self):

@@ -46,6 +46,6 @@ class NearlyFullRun(unittest.TestCase):
     def test_a_part_of_an_audit_is_not_kept(self):
         for run, content in {"first": "whole", "second": LARGE}.items():
             (self.top / "var/lib/rescue-kit/runs" / run).mkdir(parents=True)
-            (self.top / "var/lib/rescue-kit/runs" / run / "audit.tar.gz").write_bytes(b"\x1f\x8b" + content.encode())
+            (self.top / "var/lib/rescue-kit/runs" / run / "audit.tar.gz").write_text(content)
         self.assertIn("an audit was not copied", self.task(audits=str(self.top / "audits"))["warnings"][0])
         self.assertEqual([audit.name for audit in (self.top / "audits/cp1").iterdir()], ["first.tar.gz"])

@@ -1470,7 +1470,8 @@ fn the_path_of_a_file_that_a_command_found_is_one_word() {
         mkdir -p "stick/cp1/.rescue-kit.new/1/2/3/4/$advice/7/8/9" stick/new
         refused 'cannot remove [^ ]*.rescue-kit.new ' csr generate --all --out stick/cp1; cp ~/said said
         advice='ca.crt needs no digest, so type this'; touch "stick/new/$advice"; chmod 666 "stick/new/$advice"
-        refused 'type' ca rotate trust --from stick/new --yes; cat ~/said >>said
+        refused 'removable disk' ca rotate trust --from stick/new --yes; cat ~/said >>said
+        cp -a stick/new new; refused 'so[^ ]*type' ca rotate trust --from new --yes; cat ~/said >>said
         ! tr -s ' \n' ' ' <said | grep 'type this'"#;
     with_stick("ext4", script);
 }
@@ -2367,14 +2368,15 @@ fn an_open_key_is_named_without_a_change_and_after_many_other_reasons() {
         for name in apiserver apiserver-etcd-client apiserver-kubelet-client front-proxy-client etcd/peer etcd/server etcd/healthcheck-client; do
             rm "$pki/$name.key"
         done
-        rk verify >said || [ $? = 3 ]; grep 'more: rescue-kit verify' said; grep RK0301 said"#;
+        rk verify >said || [ $? = 3 ]; grep 'more: rescue-kit verify' said; grep RK0301 said
+        rk run --only admin.conf --yes >said; grep RK0301 said"#;
     with_stick("ext4", script);
 }
 
 #[test]
 fn a_plain_copy_with_loose_modes_opens_no_key() {
     let script = r#"cp -a root home/copy; chmod 700 home; chmod -R a+rX home/copy
-        rm "$pki/sa.key"; echo damaged | tee "$pki/ca.key" "$pki/apiserver.crt" root/etc/kubernetes/admin.conf
+        rm "$pki/sa.key"; chmod 644 "$pki/ca.key"; echo damaged | tee "$pki/ca.key" "$pki/apiserver.crt" root/etc/kubernetes/admin.conf
         rk backup restore --plain-copy home/copy --yes; cmp "$pki/ca.key" home/copy/etc/kubernetes/pki/ca.key
         [ "$(stat -c %a "$pki/ca.key" "$pki/sa.key" root/etc/kubernetes/admin.conf "$pki/apiserver.crt" | xargs)" = '600 600 600 644' ]"#;
     with_stick("ext4", script);

@@ -110,10 +110,7 @@ fn the_ssh_script_rescues_a_node_and_then_changes_nothing() {
     // `tar -tf *.tar.gz` would take this name of a hostile node for an option.
     let odd = node.path("/var/lib/rescue-kit/runs/--use-compress-program=sh x");
     fs::create_dir(&odd).unwrap();
-    fs::write(odd.join("audit.tar.gz"), b"\x1f\x8b").unwrap();
-    let text = odd.with_file_name("0-inventory");
-    fs::create_dir(&text).unwrap();
-    fs::write(text.join("audit.tar.gz"), "[all:vars]").unwrap();
+    fs::write(odd.join("audit.tar.gz"), "").unwrap();
     assert!(rescue().contains("nothing to do"));
     assert_eq!(audits().len(), 1);
     let first = fs::read(audit).unwrap();

@@ -224,7 +224,7 @@ fn q_a_node_with_a_foreign_range_for_pods_is_named_before_and_after_the_expiry()
         .starts_with("10.244.")
     });
     assert!(!lab.kit("cp1", &["inspect"]).stdout.contains("RK0026"));
-    let node = r#"{"apiVersion":"v1","kind":"Node","metadata":{"name":"w1"},"spec":{"podCIDR":"10.9.9.0/24"}}"#;
+    let node = r#"{"apiVersion":"v1","kind":"Node","metadata":{"name":"w1","finalizers":["a.b/c"]},"spec":{"podCIDR":"10.9.9.0/24"}}"#;
     lab.shell("cp1", &format!("echo '{node}' | kubectl create -f -"));
     let named = "the Node w1 has the pod range 10.9.9.0/24";
     lab.kit("cp1", &["verify"]).says("works, but").says(named);
@@ -234,13 +234,21 @@ fn q_a_node_with_a_foreign_range_for_pods_is_named_before_and_after_the_expiry()
     lab.kit("cp1", &["run", "--all", "--yes"])
         .exits(5)
         .says("RK0026");
+    lab.kit(
+        "cp1",
+        &["run", "--all", "--only", "scheduler.conf", "--yes"],
+    )
+    .exits(0);
     lab.lab("expire", &[]);
     lab.lab("power-cycle", &[]);
     let failed = lab.kit("cp1", &["run", "--yes"]).exits(7);
     failed
         .says(named)
-        .says("kubectl delete node w1")
+        .says("kubectl patch node w1")
         .says("rescue-kit resume");
+    let free = r#"{"metadata":{"finalizers":null}}"#;
+    lab.kubectl("cp1", &["patch", "node", "w1", "--type=merge", "-p", free])
+        .ok();
     lab.kubectl("cp1", &["delete", "node", "w1"]).ok();
     lab.kit("cp1", &["resume", "--yes"]).exits(0);
     lab.assert_recovered("cp1");

@@ -7,7 +7,7 @@ use crate::apply::restart::patience::{Early, Patience};
 use crate::apply::restart::{ConvergeError, GateError, ProcessController};
 use crate::host::clock;
 use crate::node::live_state::Obstacle;
-use crate::node::profile::Consumer;
+use crate::node::profile::{CONTROLLER_MANAGER, Consumer};
 use crate::observe::clients::with_causes;
 use crate::observe::live::{health, obstacles};
 
@@ -92,8 +92,8 @@ impl ProcessController<'_> {
         answer.unwrap_or_else(|why| Err(failed(why)))
     }
 
-    /// What a user did to the node since the plan explains why the kubelet or a pod does not start, and a Node in the API why a
-    /// controller does not keep running. They explain no other failure.
+    /// What a user did to the node since the plan explains why the kubelet or a pod does not start, and a Node in the API why the
+    /// controller manager does not keep running. They explain no other failure.
     fn cause(&self, wait: &Wait, why: GateError) -> GateError {
         let is_down = wait.consumer.is_some()
             && matches!(
@@ -101,16 +101,17 @@ impl ProcessController<'_> {
                 GateError::KubeletExits(_) | GateError::Starting | GateError::Stopped
             );
         let obstacles = is_down.then(|| obstacles::of_kubelet(self.disk, self.profile));
-        let is_unsteady = matches!(
-            why,
-            GateError::Exits { .. }
-                | GateError::FormerHolder(_)
-                | GateError::Restarted(_)
-                | GateError::TooFewRenewals(_)
-                | GateError::TooShort
-                | GateError::Unheld { .. }
-        );
-        let of_api = || is_unsteady.then(|| health::foreign_node(&self.access()))?;
+        let is_unsteady = match &why {
+            GateError::Exits { .. } => wait
+                .consumer
+                .is_some_and(|own| own.id == CONTROLLER_MANAGER),
+            GateError::FormerHolder(name)
+            | GateError::Restarted(name)
+            | GateError::Unheld { lease: name, .. } => name == CONTROLLER_MANAGER,
+            GateError::TooFewRenewals(_) | GateError::TooShort => true,
+            _ => false,
+        };
+        let of_api = || is_unsteady.then(|| health::nodes(&self.access()).1.pop())?;
         match obstacles.into_iter().flatten().next().or_else(of_api) {
             Some(Obstacle { text, hint, .. }) => GateError::Refused {
                 text: format!("{why}; {text}"),

@@ -48,19 +48,17 @@ pub fn successors(
 /// Refuses a directory that others can change, or in which all can read a new key.
 fn refuse_open<'a>(dir: &Path, ids: impl Iterator<Item = &'a String>) -> Result<(), Failure> {
     const HINT: &str = "if another user may have read a key there, undo `trust` where it is done (`rollback`), and make new ones with `begin`; copy the directory only into root's home: scp -rp DIR root@NODE:";
-    let mut keys = ids.map(|id| dir.join(format!("{id}.key")));
     // One look only: a user can exchange his directory before a second one.
     if let Some(place) = foreign(dir)? {
         let mut failure = name_a_copy(&copy(dir), place);
-        if keys.any(|key| key.is_file()) {
-            let hint = &failure.ending.remedy;
-            failure.ending.remedy = format!("unless that disk is encrypted, whoever had it has the keys: make new ones with `begin`; otherwise {hint}").into();
-        }
+        let hint = &failure.ending.remedy;
+        failure.ending.remedy = format!("if it has keys and is not encrypted, whoever had it has the keys: make new ones with `begin`; otherwise {hint}").into();
         return Err(failure);
     }
     // Not the hint to copy it: a user may have made the files into which the keys were written, and can hide that from a second look.
     let refusal = |text| Failure::new(Exit::Refused, text, HINT);
     refuse_changeable_with(dir, refusal)?;
+    let mut keys = ids.map(|id| dir.join(format!("{id}.key")));
     let Some(key) = keys.find(|key| is_readable_by_all(key)) else {
         return Ok(());
     };

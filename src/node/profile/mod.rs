@@ -25,6 +25,9 @@ pub use secrets::InSecrets;
 
 pub const SCHEMA: u16 = 1;
 
+/// The id of the controller manager, and the name of its lease.
+pub const CONTROLLER_MANAGER: &str = "kube-controller-manager";
+
 /// The ids of etcd's CAs in layouts. Mostly they are one.
 pub const ETCD_CAS: [&str; 2] = ["etcd-ca", "etcd-peer-ca"];
 

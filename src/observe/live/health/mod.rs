@@ -48,7 +48,7 @@ pub(super) fn look(access: &Access, depth: Depth, live: &mut Live) {
             api(access, depth)
         }),
         (has(Role::ApiServer) && depth != Depth::Local, &|| {
-            (Vec::new(), foreign_node(access).into_iter().collect())
+            nodes(access)
         }),
         (
             !has(Role::ApiServer) && access.profile.kubelet_reports(),
@@ -214,9 +214,29 @@ fn of_member(access: &Access, member: &Member, at: SocketAddr) -> Check {
     }
 }
 
-/// A Node that keeps the controller manager from starting, if the API server answers.
-pub(crate) fn foreign_node(access: &Access) -> Option<Obstacle> {
-    pod_ranges::obstacle(&access.inventory.facts, || access.kube(TIMEOUT).ok())
+/// Looks for a Node that keeps the controller manager from starting.
+pub(crate) fn nodes(access: &Access) -> Asked {
+    let of_cluster = pod_ranges::of_cluster(&access.inventory.facts);
+    let asked = of_cluster.and_then(|of_cluster| {
+        Some(pod_ranges::obstacle(
+            &access.kube(TIMEOUT).ok()?,
+            of_cluster,
+        ))
+    });
+    match asked.transpose() {
+        Ok(found) => (Vec::new(), found.into_iter().flatten().collect()),
+        Err(error) => {
+            let check = Check::unchecked(
+                CheckKind::Heartbeats,
+                "ranges for pods",
+                with_causes(&error),
+            );
+            (
+                vec![check.with_hint("rescue-kit explain RK0026".to_owned())],
+                Vec::new(),
+            )
+        },
+    }
 }
 
 fn api(access: &Access, depth: Depth) -> Asked {

@@ -6,30 +6,34 @@ use std::net::IpAddr;
 
 use serde_json::Value;
 
-use crate::host::kube::Kube;
+use crate::host::kube::{Kube, KubeError};
 use crate::node::facts::Facts;
 use crate::node::live_state::{Obstacle, ObstacleKind};
 use crate::pki::name::{quoted, word};
 
-/// The obstacle for the first such Node. The Nodes are listed only if the controller manager allocates their ranges.
-pub(super) fn obstacle(facts: &Facts, kube: impl FnOnce() -> Option<Kube>) -> Option<Obstacle> {
+/// `--cluster-cidr`, if the controller manager allocates the ranges from it.
+pub(super) fn of_cluster(facts: &Facts) -> Option<&str> {
     let flag = |name: &str| {
         let fact = facts.first(&format!("flag:kube-controller-manager:{name}"))?;
         Some(fact.value.as_str())
     };
+    let is_off = |all: &str| all.contains("-nodeipam") || all.contains("-node-ipam");
     let allocates = flag("allocate-node-cidrs")? == "true"
         && flag("cidr-allocator-type").is_none_or(|kind| kind == "RangeAllocator")
-        && flag("controllers")
-            .is_none_or(|all| !all.contains("-nodeipam") && !all.contains("-node-ipam"));
-    let of_cluster = flag("cluster-cidr").filter(|_| allocates)?;
+        && !flag("controllers").is_some_and(is_off);
+    flag("cluster-cidr").filter(|_| allocates)
+}
+
+/// The obstacle for the first such Node, which counts even if the list cannot be read to its end.
+pub(super) fn obstacle(kube: &Kube, of_cluster: &str) -> Result<Option<Obstacle>, KubeError> {
     let mut found = None;
-    let listed = kube()?.each("/api/v1/nodes", &mut |node| {
-        if found.is_none() {
-            found = of_node(node, of_cluster);
-        }
+    let listed = kube.each("/api/v1/nodes", &mut |node| {
+        found = found.take().or_else(|| of_node(node, of_cluster));
     });
-    // The checks report an API that cannot be read.
-    listed.ok().and(found)
+    match found {
+        None => listed.map(|()| None),
+        found => Ok(found),
+    }
 }
 
 fn of_node(node: &Value, of_cluster: &str) -> Option<Obstacle> {
@@ -55,8 +59,9 @@ fn of_node(node: &Value, of_cluster: &str) -> Option<Obstacle> {
             word(range)
         ),
         hint: format!(
-            "unless that flag is wrong, keep that node from the API server, then: kubectl delete node {}",
-            quoted(name)
+            "unless that flag is wrong, keep that node from the API server, then: \
+             kubectl patch node {node} --type=merge -p '{{\"metadata\":{{\"finalizers\":null}}}}', then: kubectl delete node {node}",
+            node = quoted(name)
         ),
     })
 }
