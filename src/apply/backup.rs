@@ -209,14 +209,15 @@ impl Backup {
         self.files.get(&entry_name(place))
     }
 
-    /// Closes the files with keys that all can read, except those of which `is_open` says that they are so on the node.
-    pub fn close_keys(&mut self, is_open: impl Fn(&Path, &Version) -> bool) {
+    /// Closes the files with keys that all can read, except where the node has such a file, too.
+    pub fn close_keys(&mut self, node: &Disk) {
+        let is_open_key = |version: &Version, text: &[u8]| {
+            version.meta.mode & 0o004 != 0 && (pem::key_lines(text) > 0 || hides_key(text))
+        };
+        let is_so_on_node = |place: &Place| matches!(node.read(place), Ok(Observed::Present((own, Blob::File(text)))) if is_open_key(&own, &text));
         for (place, version) in &mut self.manifest.entries {
-            let has_key = |text: &Zeroizing<Vec<u8>>| pem::key_lines(text) > 0 || hides_key(text);
-            if version.meta.mode & 0o004 != 0
-                && self.files.get(&entry_name(place)).is_some_and(has_key)
-                && !is_open(place.path(), version)
-            {
+            let text = self.files.get(&entry_name(place));
+            if text.is_some_and(|text| is_open_key(version, text)) && !is_so_on_node(place) {
                 version.meta.mode &= 0o700;
                 version.meta.attributes.remove("system.posix_acl_access");
             }

@@ -215,13 +215,9 @@ pub fn read_copy(target: &Target, directory: &Path) -> Result<Backup, RescueErro
         let mut places = backup.manifest.entries.keys();
         places.try_for_each(|place| disk.refuse_others(place.path()))?;
     }
-    let seen = target.observe(false, Depth::Files)?;
     // A copy in a closed directory may have any modes.
-    backup.close_keys(|path, copy| {
-        seen.version(path)
-            .is_some_and(|own| own.sha256 == copy.sha256 && own.meta.mode & 0o004 != 0)
-    });
-    let own = seen.node;
+    backup.close_keys(&target.disk);
+    let own = target.observe(false, Depth::Files)?.node;
     // Without a machine-id, the CA identifies a node, and it may have been replaced since.
     if own.name.as_ref().map(|name| &name.value)
         == inventory.node.name.as_ref().map(|name| &name.value)
