@@ -46,12 +46,9 @@ impl Restarts {
     /// How many seconds the API server will probably not answer; longer if etcd restarts, too.
     pub(super) fn downtime(&self, profile: &Profile) -> u32 {
         let stops = |role: Role| {
-            let who = profile.with_role(role).map(|consumer| consumer.id.as_str());
-            let mut steps = self
-                .converge
-                .iter()
-                .filter(|step| Some(step.who.as_str()) == who);
-            steps.any(|step| matches!(step.act, ProcessAction::Restart | ProcessAction::Stop))
+            profile
+                .with_role(role)
+                .is_some_and(|consumer| self.stops(&consumer.id))
         };
         match (stops(Role::ApiServer), stops(Role::Etcd)) {
             (_, true) => 5,
@@ -74,6 +71,14 @@ impl Restarts {
             left_out: Some(broken.to_owned()),
             ..Self::default()
         }
+    }
+
+    /// Whether the plan ends the process of this component.
+    fn stops(&self, id: &str) -> bool {
+        let mut steps = self.converge.iter();
+        steps.any(|step| {
+            step.who == id && matches!(step.act, ProcessAction::Restart | ProcessAction::Stop)
+        })
     }
 
     /// Whether the plan starts this component.
@@ -674,7 +679,7 @@ pub(super) fn blocking_obstacles<'a>(
         ObstacleKind::Node => profile.consumer.iter().any(|one| {
             let is_needed = one.id == CONTROLLER_MANAGER
                 || matches!(one.role, Some(Role::ApiServer | Role::Etcd));
-            is_needed && restarts.starts(&one.id)
+            is_needed && restarts.stops(&one.id)
         }),
         _ => acts || !is_about_processes(obstacle),
     });
