@@ -136,21 +136,28 @@ fn a_kit_in_the_directory_of_a_user_opens_and_deletes_no_other_files() {
     let build = ["kit", "build", "--out", kit, "--despite-libraries"];
     run(&build, &[]).exits(0);
     fs::rename(at("scripts"), at("old")).unwrap();
-    for private in ["scripts", "private"] {
+    fs::rename(at("man"), at("old/man")).unwrap();
+    // Of a former kit, only man pages are deleted at all.
+    let secrets = [
+        ("scripts", "key.sh"),
+        ("private", "key.sh"),
+        ("man", "key.1"),
+    ];
+    for (private, file) in secrets {
         fs::create_dir(at(private)).unwrap();
         fs::set_permissions(at(private), fs::Permissions::from_mode(0o700)).unwrap();
-        fs::write(at(private).join("key.sh"), "secret").unwrap();
+        fs::write(at(private).join(file), "secret").unwrap();
     }
     let sums = fs::read_to_string(at("SHA256SUMS")).unwrap();
     let digest = "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
     fs::write(
         at("SHA256SUMS"),
-        format!("{sums}{digest}  private/key.sh\n{digest}  scripts/key.sh\n"),
+        format!("{sums}{digest}  private/key.sh\n{digest}  scripts/key.sh\n{digest}  man/key.1\n"),
     )
     .unwrap();
     run(&[&build[..], &["--again"]].concat(), &[]).exits(0);
-    for private in ["scripts", "private"] {
-        assert_eq!(fs::read(at(private).join("key.sh")).unwrap(), b"secret");
+    for (private, file) in secrets {
+        assert_eq!(fs::read(at(private).join(file)).unwrap(), b"secret");
         assert_eq!(
             at(private).metadata().unwrap().permissions().mode() & 0o777,
             0o700
