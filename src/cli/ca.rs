@@ -74,7 +74,7 @@ fn stage(context: &Context, out: &Path) -> Result<Exit, Failure> {
     let warn = || {
         if staged.unknown > 0 {
             warning(&format!(
-                "{} of these files bring a CA or key that this node does not have, or are not checked; the server takes them, so first compare each with its original",
+                "{} of these files bring a CA or key that this node does not have, or are not checked; the server may take them, so first compare each with its original",
                 staged.unknown
             ));
         }

@@ -147,13 +147,17 @@ fn without_run(
     let fails =
         |check: &Check| matches!(check.outcome, Outcome::Fail(_)) && is_asked(&check.subject);
     let has_open_key = open_keys(inventory).next().is_some();
-    let mut counts = true;
-    let verdict = of_running(inventory, &target.profile).or_else(|| {
-        let seen = verify::verify(inventory);
-        // Of files, only those count for which the operator asked.
-        counts = seen.checks.iter().any(fails);
-        (counts || has_open_key).then(|| judge(&seen, inventory, &target.profile, None))
-    });
+    let of_files = inventory.live.is_none().then(|| verify::verify(inventory));
+    // Of files, only those count for which the operator asked.
+    let may_fail = of_files
+        .as_ref()
+        .is_none_or(|seen| seen.checks.iter().any(fails));
+    let verdict = match &of_files {
+        None => of_running(inventory, &target.profile),
+        Some(seen) => {
+            (may_fail || has_open_key).then(|| judge(seen, inventory, &target.profile, None))
+        },
+    };
     // Then nobody knows whether a component still has to be restarted.
     let is_hidden = inventory
         .live
@@ -182,7 +186,7 @@ fn without_run(
             stdout(&format!("\n{}", report::verdict::verdict(verdict, paint)));
         }
     }
-    if counts && said.as_ref().is_some_and(is_broken) {
+    if may_fail && said.as_ref().is_some_and(is_broken) {
         Exit::Attention
     } else {
         Exit::Done

@@ -30,7 +30,7 @@ use crate::node::inventory::{
 };
 use crate::node::live_state::{Obstacle, ObstacleKind, Other, Outcome};
 use crate::node::location::{Meta, Observed, Version};
-use crate::node::profile::{Consumer, Profile, Reads, RestartKind, Software};
+use crate::node::profile::{CONTROLLER_MANAGER, Consumer, Profile, Reads, RestartKind, Software};
 use crate::pki::cert::Cert;
 use crate::pki::cert_template::Template;
 use crate::pki::digest::Digest;
@@ -601,7 +601,7 @@ fn may_sign(uid: u32, inventory: &Inventory) -> bool {
 
 /// The users as which the components run that sign certificates and tokens, where their configuration names one.
 fn signing_users(inventory: &Inventory) -> impl Iterator<Item = u32> {
-    ["kube-apiserver", "kube-controller-manager"]
+    ["kube-apiserver", CONTROLLER_MANAGER]
         .into_iter()
         .filter_map(|component| inventory.facts.user_of(component))
 }

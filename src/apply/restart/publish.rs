@@ -7,6 +7,7 @@ use crate::apply::restart::control::millis;
 use crate::apply::restart::wait::{Stopped, Wait};
 use crate::apply::restart::{ConvergeError, GateError, ProcessController, control};
 use crate::host::kube::KubeError;
+use crate::node::profile::CONTROLLER_MANAGER;
 use crate::observe::clients::with_causes;
 use crate::observe::live::copies::{self, Copy, Writer};
 use crate::pki::anchor::Copied;
@@ -109,7 +110,7 @@ impl ProcessController<'_> {
         };
         let lease = || {
             let kube = self.access().kube(REQUEST).ok()?;
-            kube.lease("kube-system", "kube-controller-manager").ok()?
+            kube.lease("kube-system", CONTROLLER_MANAGER).ok()?
         };
         let own = format!("{node}_");
         copy.by == Writer::ControllerManager

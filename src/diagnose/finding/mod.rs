@@ -779,12 +779,12 @@ fn mode_findings(
     let (mode, at) = (version.meta.mode, path.shown());
     // chmod follows links, and the path of a copy names another file on this machine.
     let is_here = matches!(inventory.scope, Scope::Live | Scope::Local);
-    let change_mode = || {
-        match version.meta.uid {
+    let how = "with systemd-run --uid, never with su";
+    let change_mode = || match version.meta.uid {
         _ if !is_here => format!("on the node itself, give it the mode {expected:04o}").into(),
         0 => Remedy::RestrictMode(mode & !expected, path.to_path_buf()),
-        uid => format!("as the user {uid}, not as root, give it the mode {expected:04o} (with systemd-run --uid, never with su)").into(),
-    }
+        uid => format!("as the user {uid}, not as root, give it the mode {expected:04o} ({how})")
+            .into(),
     };
     let mut all = Vec::new();
     if secret && mode & !expected & 0o077 != 0 {

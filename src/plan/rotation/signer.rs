@@ -7,14 +7,11 @@ use std::path::{Path, PathBuf};
 
 use crate::diagnose::finding::Finding;
 use crate::node::inventory::{AuthorityState, Inventory};
-use crate::node::profile::Profile;
+use crate::node::profile::{CONTROLLER_MANAGER, Profile};
 use crate::pki::cert::Cert;
 use crate::plan::replacement::Replacement;
 use crate::plan::rotation::{refusal, replacement};
 use crate::plan::step::{Slot, Source};
-
-/// The component whose flags name the signing certificate and key.
-const SIGNER: &str = "kube-controller-manager";
 
 /// New values of flags; `None` removes the flag.
 type Values = BTreeMap<String, Option<PathBuf>>;
@@ -40,7 +37,7 @@ pub(super) fn split_file(
     }
     let Some(manifest) = manifest(profile) else {
         let text = format!(
-            "is the file that {SIGNER} signs with (--{}), which must contain only one certificate",
+            "is the file that {CONTROLLER_MANAGER} signs with (--{}), which must contain only one certificate",
             shared[0]
         );
         let hint = "let that flag name a separate copy of the CA certificate, restart kube-controller-manager, and try again";
@@ -145,8 +142,9 @@ pub(super) fn stop_signing(
     let mut all = Vec::new();
     if !values.is_empty() {
         let Some(manifest) = manifest(profile) else {
-            let text =
-                format!("is the file that {SIGNER} signs with, and its key has to be removed");
+            let text = format!(
+                "is the file that {CONTROLLER_MANAGER} signs with, and its key has to be removed"
+            );
             let hint = "remove each --cluster-signing flag that names a certificate or key from its flags, restart it, and try again";
             return Err(refusal(authority, &text, hint));
         };
@@ -219,7 +217,7 @@ fn own_file(authority: &AuthorityState) -> PathBuf {
 }
 
 fn manifest(profile: &Profile) -> Option<&Path> {
-    let component = profile.component.get(SIGNER)?;
+    let component = profile.component.get(CONTROLLER_MANAGER)?;
     component.manifest.as_deref().map(Path::new)
 }
 
