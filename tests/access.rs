@@ -399,7 +399,7 @@ fn break_glass_prints_a_manifest_for_another_administrator() {
         printed.stdout
     );
     printed
-        .says("kubectl -n kube-system create token rescue-kit-break-glass-")
+        .says("kubectl --kubeconfig KUBECONFIG -n kube-system create token rescue-kit-break-glass-")
         .says("--duration 3600s");
     let words = [
         "kubeconfig",

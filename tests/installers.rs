@@ -308,6 +308,7 @@ fn a_staging_names_all_that_the_server_would_take_and_refuses_a_leaf() {
     let make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=his";
     let change = |script: String| other("sh", &["-ec", &script], &out.join("tls")).exits(0);
     change(format!("{make} -keyout service.key >>client-ca.crt"));
+    let words = [&words[..], &["--without-digest"]].concat();
     node.run(&words)
         .exits(0)
         .prints("also trusts CN=his")
@@ -327,6 +328,41 @@ fn a_staging_names_all_that_the_server_would_take_and_refuses_a_leaf() {
         "{make} -addext basicConstraints=CA:FALSE -keyout server-ca.key | cat - client-ca.crt >server-ca.crt"
     ));
     node.run(&words).exits(5).says("is not marked as a CA");
+}
+
+#[test]
+fn a_staging_takes_another_ca_or_key_only_with_the_digest_of_its_original() {
+    let make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=his";
+    for (script, file) in [
+        (
+            format!("{make} -keyout client-ca.key | cat - server-ca.crt >client-ca.crt"),
+            "client-ca.crt",
+        ),
+        (
+            format!("{make} -keyout /dev/null >>client-ca.crt"),
+            "client-ca.crt",
+        ),
+        (
+            format!("{make} -keyout service.key >/dev/null"),
+            "service.key",
+        ),
+    ] {
+        let node = made("k3s");
+        let out = node.root.with_file_name("new");
+        let stage =
+            |more: &[&str]| node.run(&[&["ca", "stage", "--out", &text(&out)], more].concat());
+        stage(&[]).exits(0);
+        let script = format!("{script}; sha256sum {file}");
+        let sum = other("sh", &["-ec", &script], &out.join("tls"))
+            .exits(0)
+            .stdout;
+        for more in [&[][..], &["--sha256", &"0".repeat(64)]] {
+            let refused = stage(more).exits(5).says(file).says("--sha256 DIGEST");
+            assert!(refused.stdout.is_empty() && !refused.stderr.contains(&sum[..16]));
+        }
+        let taken = stage(&["--sha256", &sum[..64]]).exits(0);
+        assert_eq!(taken.prints("rotate-ca --path").stderr, "");
+    }
 }
 
 #[test]

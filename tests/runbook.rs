@@ -9,20 +9,27 @@ use std::process::{Command, Stdio};
 use crate::cases::assert_golden;
 use crate::harness::{BINARY, run};
 
-/// It then asks `localhost:8080`, and writes files where the answers say.
+/// Without one it asks `localhost:8080`, and writes files where the answers say.
 #[test]
-fn advice_with_kubectl_warns_of_running_it_without_a_kubeconfig() {
-    let note = "without a kubeconfig, kubectl asks a port that any user can open";
+fn every_kubectl_in_the_runbook_names_a_kubeconfig() {
+    let listed = run(&["runbook", "--output", "json"], &[]).exits(0).json();
+    let mut commands = 0;
+    for space in listed["spaces"].as_array().unwrap() {
+        let text = run(&["runbook", space["name"].as_str().unwrap()], &[]);
+        for line in text.exits(0).stdout.lines() {
+            commands += usize::from(line.contains("$ kubectl "));
+            let is_bare = line.contains("$ kubectl ") && !line.contains("--kubeconfig ");
+            assert!(!is_bare && !line.contains("&& kubectl"), "{line}");
+        }
+    }
+    assert!(commands > 5, "{commands}");
     run(&["explain", "failed calling webhook"], &[])
         .exits(0)
-        .says(note);
-    assert!(
-        !run(&["explain", "RK0025"], &[])
-            .exits(0)
-            .prints("systemd-run --wait --uid")
-            .stderr
-            .contains(note)
-    );
+        .prints("kubectl --kubeconfig /etc/kubernetes/admin.conf")
+        .prints("get mutatingwebhookconfigurations");
+    run(&["explain", "RK0025"], &[])
+        .exits(0)
+        .prints("systemd-run --wait --uid");
 }
 
 /// Error messages, each with the first runbook entry that explains it.

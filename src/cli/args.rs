@@ -496,6 +496,12 @@ pub enum CaCommand {
         /// Directory for the new files; files that it has are checked, not replaced
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
+        /// Digests of the originals of files there that bring another CA or key, or are no CA; a stick can be changed on its way
+        #[arg(long, value_name = "DIGEST", value_delimiter = ',', value_parser = digest)]
+        sha256: Vec<Digest>,
+        /// Take such files without --sha256; only if they were made on this machine
+        #[arg(long)]
+        without_digest: bool,
     },
     /// Replace CAs with CAs that have other keys, in phases; without a phase, show this node's state
     Rotate {

@@ -282,18 +282,20 @@ fn print(context: &Context, args: &BreakGlassArgs) -> Result<Exit, Failure> {
     }
     document(&manifest);
     let account = temporary_access::account(&name);
+    // Whoever applies it has his own kubeconfig, often on another machine.
+    let kubectl = "kubectl --kubeconfig KUBECONFIG";
     let token = if args.token_secret {
         format!(
-            "kubectl -n {NAMESPACE} get secret {account} -o jsonpath='{{.data.token}}' | base64 -d"
+            "{kubectl} -n {NAMESPACE} get secret {account} -o jsonpath='{{.data.token}}' | base64 -d"
         )
     } else {
         let seconds = seconds.min(LONGEST);
-        format!("kubectl -n {NAMESPACE} create token {account} --duration {seconds}s")
+        format!("{kubectl} -n {NAMESPACE} create token {account} --duration {seconds}s")
     };
     // kubectl applies whatever somebody has added to the file on its way.
     let digest = Digest::of(manifest.as_bytes());
     stderr(&format!(
-        "sha256   {digest}\ncompare  sha256sum FILE\napply    kubectl apply -f FILE\ntoken    {token}\nrevoke   kubectl delete -f FILE\n"
+        "sha256   {digest}\ncompare  sha256sum FILE\napply    {kubectl} apply -f FILE\ntoken    {token}\nrevoke   {kubectl} delete -f FILE\n"
     ));
     Ok(Exit::Done)
 }

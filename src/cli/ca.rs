@@ -19,7 +19,7 @@ use crate::observe::Depth;
 use crate::ops::ca::{self, Made};
 use crate::ops::rotate;
 use crate::ops::rotate::RotationOptions;
-use crate::ops::stage_ca;
+use crate::ops::stage_ca::{self, Trusted};
 use crate::ops::target::Target;
 use crate::pki::cert_template::Template;
 use crate::pki::digest::Digest;
@@ -39,7 +39,21 @@ pub(super) fn ca(context: &Context, command: &CaCommand) -> Result<Exit, Failure
         CaCommand::Export { out } => export(context, out),
         CaCommand::Init(args) => init(context, args),
         CaCommand::Bundle(args) => bundle(context, args),
-        CaCommand::Stage { out } => stage(context, out),
+        CaCommand::Stage {
+            out,
+            sha256,
+            without_digest,
+        } => {
+            let without_digest = *without_digest;
+            stage(
+                context,
+                out,
+                Trusted {
+                    sha256,
+                    without_digest,
+                },
+            )
+        },
         CaCommand::Rotate { phase } => rotate(context, phase.as_ref()),
     }
 }
@@ -66,11 +80,11 @@ fn export(context: &Context, out: &Path) -> Result<Exit, Failure> {
     Ok(report_new(context, &written))
 }
 
-fn stage(context: &Context, out: &Path) -> Result<Exit, Failure> {
+fn stage(context: &Context, out: &Path, trusted: Trusted) -> Result<Exit, Failure> {
     preview::refuse(context, "`ca stage` replaces no file")?;
     // Its servers would take any CA that is there.
     config::refuse_foreign_place(out)?;
-    let staged = stage_ca::stage(&context.target()?, out)?;
+    let staged = stage_ca::stage(&context.target()?, out, trusted)?;
     let warn = || {
         if staged.unknown > 0 {
             warning(&format!(

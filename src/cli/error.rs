@@ -11,6 +11,7 @@ use crate::cli::exit::Exit;
 use crate::diagnose::finding::Finding;
 use crate::diagnose::remedy::Remedy;
 use crate::host::fs::StoreError;
+use crate::node::passwd::AS_USER;
 use crate::node::profile::{builtin, nearest};
 use crate::ops::ca::CaError;
 use crate::ops::copies::CopyError;
@@ -168,7 +169,9 @@ impl EndsProgram for StoreError {
             },
             Self::Refused { .. } => "look at what is there; correct it, or move it away",
             Self::RootOfUser { .. } => {
-                "run rescue-kit as that user (with systemd-run --uid, never with su), or copy the node's files again, into a directory of root's"
+                return Ending::refused(format!(
+                    "run rescue-kit as that user ({AS_USER}), or copy the node's files again, into a directory of root's"
+                ));
             },
             Self::Others { .. } => "name a directory that only you or root can change",
             // Not with that kubeconfig: kubectl may find a program to run in it that rescue-kit does not see.
@@ -213,6 +216,13 @@ impl EndsProgram for CaError {
             Self::Unreadable(_) => "restore it from a backup, or leave it out: name the others",
             Self::NoRoot(_) => {
                 "issue it there, then on every node: rescue-kit ca rotate trust --from DIR"
+            },
+            Self::NotIssued { .. } => {
+                "put it there, followed by the CAs above it, and its key beside it; then repeat the command"
+            },
+            Self::Unknown { .. } => {
+                "delete those that you did not put there; for each other, type what sha256sum says of its original, not of this copy: --sha256 DIGEST; \
+                 if they were made on this machine: --without-digest"
             },
             Self::NoCa(_) | Self::NoKey(_) => "run it on a server",
             Self::NoSoftware(_) => "rescue-kit ca renew, or with other keys: rescue-kit ca rotate",

@@ -9,7 +9,6 @@ use crate::cli::error::{Failure, meant};
 use crate::cli::exit::Exit;
 use crate::cli::terminal::{stderr, stdout};
 use crate::diagnose::runbook::{self, Entry, Page};
-use crate::report::hint::about_kubectl;
 use crate::report::text::{Paint as _, Tone};
 
 /// At most this many bytes of stdin are read: enough for a day's log of a failing kubelet.
@@ -90,9 +89,7 @@ fn of_space(context: &Context, name: &str) -> Result<Exit, Failure> {
 }
 
 fn print(pages: impl Iterator<Item = String>) {
-    let text = pages.collect::<Vec<_>>().join("\n");
-    stdout(&text);
-    stderr(&about_kubectl(0, &text));
+    stdout(&pages.collect::<Vec<_>>().join("\n"));
 }
 
 fn read_stdin() -> Result<String, Failure> {

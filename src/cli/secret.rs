@@ -179,14 +179,9 @@ fn is_stdin(path: &Path) -> bool {
 /// A variable of a pipeline often holds the key itself. An error would repeat it as the path, and `csr sign -` sends errors to the node.
 pub(super) fn refuse_key_as_path(path: &Path) -> Result<(), Failure> {
     let text = path.to_string_lossy();
-    // In base64, these begin DER, PEM, and the keys of OpenSSH and age.
-    let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=\\\r\n ".contains(&byte);
-    let is_encoded = text.len() >= 64
-        && ["M", "LS0t", "b3Bl", "QUdF"]
-            .iter()
-            .any(|start| text.trim_start().starts_with(start))
-        && text.bytes().all(is_base64)
-        && !path.exists();
+    // No encoding of a key has a dot, or begins with a slash.
+    let is_encoded =
+        text.len() >= 64 && !text.contains('.') && path.is_relative() && !path.exists();
     if is_encoded || text.contains("PRIVATE KEY-----") || text.contains("AGE-SECRET-KEY-") {
         let text = "a private key was given in the place of its path";
         return Err(Failure::usage(text, "name its file, or /dev/fd/3"));

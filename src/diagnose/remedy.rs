@@ -5,10 +5,16 @@ use std::path::PathBuf;
 
 use serde::{Serialize, Serializer};
 
+use crate::node::passwd::AS_USER;
 use crate::pki::name::quoted_path;
 
 /// How to get a lost or damaged CA certificate back. Whoever has it on its way can add a CA of his own.
-pub const COPY_CA: &str = "as the owner of its directory (with systemd-run --uid, never with su), copy it from another node of the same kind and compare its sha256sum, or restore a backup: rescue-kit backup list";
+pub fn copy_ca() -> Remedy {
+    Remedy::Advice(format!(
+        "as the owner of its directory ({AS_USER}), copy it from another node of the same kind and compare its sha256sum, \
+         or restore a backup: rescue-kit backup list"
+    ))
+}
 
 /// What to do next. Code decides by the variant; only [`fmt::Display`] knows the words.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -119,10 +119,13 @@ fn of_klog(line: &str) -> Option<(bool, String)> {
     if said == "command failed" {
         return Some((true, error));
     }
-    // The kubelet exits after these, too (`pkg/kubelet/kubelet.go`, `initializeRuntimeDependentModules`).
+    // The kubelet (`pkg/kubelet/kubelet.go`, `initializeRuntimeDependentModules`) and the controller manager
+    // (`cmd/kube-controller-manager/app/controllermanager.go`) exit after these, too.
     let is_last = [
         "Failed to start cAdvisor",
         "Failed to start ContainerManager",
+        "Error building controllers",
+        "Error starting controllers",
     ]
     .contains(&said);
     Some((is_fatal || is_last, format!("{said}: {error}")))
@@ -168,6 +171,16 @@ mod tests {
         assert_eq!(
             last_error(log).unwrap(),
             "Failed to start cAdvisor: too long"
+        );
+    }
+
+    #[test]
+    fn a_controller_manager_that_gives_up_its_lease_has_not_lost_it() {
+        let log = "E1230 10:59:51.1 1 controllermanager.go:278] \"Error building controllers\" err=\"no range\"\n\
+            E1230 10:59:51.2 1 controllermanager.go:413] \"leaderelection lost/stopped\"";
+        assert_eq!(
+            last_error(log).unwrap(),
+            "Error building controllers: no range"
         );
     }
 

@@ -193,6 +193,8 @@ pub enum CheckKind {
     Heartbeat,
     /// The other nodes' kubelets report.
     Heartbeats,
+    /// The Nodes can be listed, whose ranges for pods the controller manager must accept.
+    Ranges,
     /// The API server reaches this node's kubelet.
     Kubelet,
     /// An object can be written to the API and read back.

@@ -2,6 +2,9 @@
 
 use std::path::PathBuf;
 
+/// How to act as another user. After `su`, his programs can type into root's terminal.
+pub const AS_USER: &str = "with systemd-run --wait --uid USER in front, never with su";
+
 /// The first id of an ordinary user or group (`login.defs(5)`, `UID_MIN`). Those below belong to the system and its services.
 pub const FIRST_USER: u32 = 1000;
 

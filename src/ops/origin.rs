@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::apply::backup::Manifest;
 use crate::diagnose::defect::{self, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
-use crate::diagnose::remedy::COPY_CA;
+use crate::diagnose::remedy::copy_ca;
 use crate::host::fs::StoreError;
 use crate::node::inventory::{AuthorityState, Inventory};
 use crate::ops::failure::RescueError;
@@ -287,7 +287,7 @@ fn forged(
             ca.id,
             ca.cert_path.shown()
         );
-        (text, COPY_CA.to_owned())
+        (text, copy_ca().to_string())
     })
 }
 

@@ -14,6 +14,7 @@ use crate::diagnose::remedy::Remedy;
 use crate::host::clock::{self};
 use crate::host::fs::StoreError;
 use crate::node::inventory::{ClockFacts, CredentialState, Inventory, Scope};
+use crate::node::kubeconfig::KUBECTL;
 use crate::node::live_state::{Check, CheckKind, Outcome};
 use crate::node::location::Place;
 use crate::node::profile::{Profile, Role};
@@ -101,10 +102,10 @@ fn refuse_access(run: &Run, name: &str) -> Result<(), RescueError> {
     }
     let remedy = match journal::standing(run.records()) {
         None => Remedy::from("nothing is left of it: rescue-kit runs list"),
-        Some(given) if given.grant.kind == Kind::User => Remedy::from(
+        Some(given) if given.grant.kind == Kind::User => Remedy::from(format!(
             "Kubernetes cannot revoke a client certificate; delete its role bindings: \
-             kubectl get clusterrolebindings,rolebindings -A -o wide",
-        ),
+             {KUBECTL} get clusterrolebindings,rolebindings -A -o wide",
+        )),
         Some(_) => Remedy::Revoke(name.to_owned()),
     };
     Err(RescueError::Access {

@@ -21,6 +21,7 @@ use crate::ops::target::Target;
 use crate::pki::cert::Cert;
 use crate::pki::chain;
 use crate::pki::crypto::{self, Signer};
+use crate::pki::digest::Digest;
 use crate::pki::issue::{self, Authority};
 use crate::pki::key::PrivateKey;
 use crate::pki::name::quoted_path;
@@ -34,8 +35,17 @@ pub struct Staged {
     pub next: [String; 2],
     /// The file with the token for agents. A token may contain the digest of a CA, which changes.
     pub token: PathBuf,
-    /// How many of the files have a CA or key that the node does not have, or are not checked.
+    /// How many files with a CA or key that the node does not have, or that are not checked, have none of the given digests.
     pub unknown: usize,
+}
+
+/// Why files that the node's CAs do not vouch for may be taken.
+#[derive(Clone, Copy)]
+pub struct Trusted<'a> {
+    /// The digests of their originals.
+    pub sha256: &'a [Digest],
+    /// The operator says that nobody else had them.
+    pub without_digest: bool,
 }
 
 /// Renews each CA that the directory lacks, and checks all as the server will.
@@ -43,7 +53,7 @@ pub struct Staged {
 /// # Errors
 ///
 /// Also if one of them would be refused. Files that are there are never replaced.
-pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
+pub fn stage(target: &Target, out: &Path, trusted: Trusted) -> Result<Staged, CaError> {
     let profile = &target.profile;
     let software = profile.renewed_by.as_ref();
     let software = software.ok_or_else(|| CaError::NoSoftware(profile.name.clone()))?;
@@ -66,7 +76,7 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
         places.push(cert.zip(key).ok_or_else(no_key)?);
     }
     let mut files = Vec::new();
-    let (mut is_forced, mut unknown) = (false, 0);
+    let (mut is_forced, mut unknown) = (false, Vec::new());
     for (authority, (cert, key)) in inventory.authorities.iter().zip(&places) {
         let half = |error| {
             if files.is_empty() {
@@ -88,14 +98,15 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
         }
         let checked = check(authority, inventory.at, (cert, key))?;
         is_forced |= !checked.is_successor;
-        unknown += usize::from(checked.is_unknown);
+        unknown.extend(checked.is_unknown.then(|| cert.clone()));
         files.push(checked.made);
     }
     // Another user may have made the directory meanwhile.
     refuse_files_of_others(&host, &absolute(out))?;
     // First, because many of them would scroll the CAs away.
     let others = other_files(&host, out, &places)?;
-    unknown += others.len();
+    unknown.extend(others.iter().map(|file| file.path.clone()));
+    let unknown = count_uncompared(&host, unknown, trusted)?;
     files.splice(..0, others);
     let force = if is_forced { " --force" } else { "" };
     let take = format!("{} {}{force}", software.rotate_ca, quoted_path(out));
@@ -105,6 +116,24 @@ pub fn stage(target: &Target, out: &Path) -> Result<Staged, CaError> {
         token: own.join("token"),
         unknown,
     })
+}
+
+/// Counts the files that have none of the given digests, and refuses them unless the operator vouches for them. The refusal does not show their
+/// digests, which he would paste.
+fn count_uncompared(
+    host: &Disk,
+    mut paths: Vec<PathBuf>,
+    trusted: Trusted,
+) -> Result<usize, CaError> {
+    let is_compared = |text: Zeroizing<Vec<u8>>| trusted.sha256.contains(&Digest::of(&text));
+    paths.retain(|path| trusted.sha256.is_empty() || !read(host, path).is_ok_and(is_compared));
+    match paths.first() {
+        Some(first) if !trusted.without_digest => Err(CaError::Unknown {
+            first: first.clone(),
+            count: paths.len(),
+        }),
+        _ => Ok(paths.len()),
+    }
 }
 
 /// Whether an interrupted call may have left a file. Any other came hidden in a copy, where the operator has not seen it.
@@ -182,6 +211,12 @@ fn renew(
 ) -> Result<(), CaError> {
     let old = chain_of(authority)?;
     let first = &old[0];
+    if !first.self_issued() {
+        return Err(CaError::NotIssued {
+            ca: authority.cert_path.clone(),
+            place: cert.to_path_buf(),
+        });
+    }
     require_root(target, authority, first)?;
     let pem = read(&target.disk, &authority.key_path)?;
     let private = private_key(&authority.key_path, &pem)?;
@@ -215,7 +250,7 @@ struct Checked {
     made: Made,
     /// Whether the old CA vouches for it. Without that, the server has to be told to take it.
     is_successor: bool,
-    /// Whether the file has a certificate for a key that the node does not trust yet.
+    /// Whether the file has a certificate for a key that the node does not trust yet, or one that no CA of the node signed.
     is_unknown: bool,
 }
 
@@ -271,6 +306,10 @@ fn check(
     if !is_successor {
         what.push("the present CA does not vouch for it, so it needs --force".to_owned());
     }
+    let is_genuine = |cert: &Cert| {
+        old.iter()
+            .any(|own| own == cert || crypto::verify(cert, own).is_ok())
+    };
     let made = Made {
         path: cert.to_path_buf(),
         what: what.join("; "),
@@ -279,7 +318,7 @@ fn check(
     Ok(Checked {
         made,
         is_successor,
-        is_unknown: all.iter().any(is_unknown),
+        is_unknown: all.iter().any(|cert| is_unknown(cert) || !is_genuine(cert)),
     })
 }
 

@@ -7,7 +7,7 @@
 use crate::diagnose::ca_generations::{Generations, Position};
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
-use crate::diagnose::remedy::COPY_CA;
+use crate::diagnose::remedy::copy_ca;
 use crate::node::inventory::{AuthorityState, Inventory};
 use crate::node::location::{Observed, Place};
 use crate::pki::anchor;
@@ -72,7 +72,7 @@ pub(super) fn recipe(
     let Some(old) = authority.cert() else {
         return refuse(
             "is missing or cannot be read, so it cannot be renewed",
-            COPY_CA,
+            &copy_ca().to_string(),
         );
     };
     let given = policy.given.get(&authority.id).map(|given| &given.chain);

@@ -28,6 +28,7 @@ use crate::diagnose::remedy::Remedy;
 use crate::node::inventory::{
     AuthorityState, CredentialState, Inventory, KeyChange, Node, Placement, Scope,
 };
+use crate::node::kubeconfig::KUBECTL;
 use crate::node::live_state::{Obstacle, ObstacleKind, Other, Outcome};
 use crate::node::location::{Meta, Observed, Version};
 use crate::node::profile::{CONTROLLER_MANAGER, Consumer, Profile, Reads, RestartKind, Software};
@@ -575,7 +576,7 @@ fn of_other(other: &Other, commits: &[Commit]) -> Remaining {
     let pod = other.pod.as_ref().filter(|_| is_file);
     let command = pod.map(|(namespace, pod)| {
         format!(
-            "kubectl -n {} delete pod {}",
+            "{KUBECTL} -n {} delete pod {}",
             quoted(namespace),
             quoted(pod)
         )
@@ -1162,7 +1163,8 @@ mod tests {
         assert_eq!(process.command, None);
         let pod = Some(("kube-system".to_owned(), "x;reboot".to_owned()));
         let pod = of_other(&other("kube-system/x;reboot c", pod), &[commit]);
-        let command = "kubectl -n kube-system delete pod 'x;reboot'";
+        let command =
+            "kubectl --kubeconfig /etc/kubernetes/admin.conf -n kube-system delete pod 'x;reboot'";
         assert_eq!(pod.command.as_deref(), Some(command));
     }
 }

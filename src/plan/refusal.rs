@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 
 use crate::diagnose::defect::{self, Defect, RenewBefore};
 use crate::diagnose::finding::{Code, Finding, Severity};
-use crate::diagnose::remedy::{COPY_CA, Remedy};
+use crate::diagnose::remedy::{Remedy, copy_ca};
 use crate::node::inventory::{AuthorityState, CredentialState, Inventory, Placement, Scope};
 use crate::node::location::{Observed, Place};
+use crate::node::passwd::AS_USER;
 use crate::pki::cert::Cert;
 use crate::pki::name::{Shown as _, quoted_path};
 use crate::plan::replacement::{Issued, Replacement};
@@ -26,7 +27,7 @@ pub(super) fn why_unable_to_sign(
         if is_foreign(authority, inventory) {
             let why = "signed none of this node's certificates: it belongs to another cluster";
             let remedy =
-                Remedy::from("put this cluster's own CA back as the owner of its directory (with systemd-run --uid, never with su), and compare its sha256sum")
+                Remedy::from(format!("put this cluster's own CA back as the owner of its directory ({AS_USER}), and compare its sha256sum"))
                     .or("remove the certificates that this CA did not sign");
             return Some((Code::CaUnusable, about(cert, why.to_owned()), remedy));
         }
@@ -92,7 +93,7 @@ pub(super) fn why_unable_to_sign(
         _ => (
             Code::CaUnusable,
             about(cert, text),
-            COPY_CA.into(),
+            copy_ca(),
         ),
     })
 }

@@ -40,18 +40,7 @@ const PROGRAMS: [&str; 28] = [
 
 /// Renders a hint after `indent` blanks.
 pub fn hint(indent: usize, text: &str) -> String {
-    with_commands(format!("{:indent$}hint:", ""), text) + &about_kubectl(indent, text)
-}
-
-/// A line for below a text that names kubectl, which without a kubeconfig asks `localhost:8080`. Any user can listen there.
-pub fn about_kubectl(indent: usize, text: &str) -> String {
-    if !text.split_whitespace().any(|word| word == "kubectl") {
-        return String::new();
-    }
-    format!(
-        "{:indent$}note: without a kubeconfig, kubectl asks a port that any user can open\n",
-        ""
-    )
+    with_commands(format!("{:indent$}hint:", ""), text)
 }
 
 /// Wraps a text behind the beginning of its first line. A command lasts from its program to a comma or semicolon.

@@ -297,6 +297,7 @@ fn of_process(kind: CheckKind, subject: &str, why: &str) -> String {
         CheckKind::Kubelet => "request to the kubelet of ",
         CheckKind::Lease => "lease ",
         CheckKind::Member => "etcd member ",
+        CheckKind::Ranges => "pod ranges of ",
         CheckKind::Runs => return format!("{subject} does not run: {why}"),
         CheckKind::Webhook => "webhook ",
         CheckKind::Write => return format!("the API takes no write: {why}"),

@@ -2418,7 +2418,8 @@ fn no_folder_hides_that_another_was_forged() {
 #[test]
 fn a_key_in_base64_in_the_place_of_its_path_is_not_repeated() {
     let script = r#"rk csr generate --all --only apiserver --out - >request; unset RESCUE_KIT_ROOT
-        for key in "$(grep -v ^- "$pki/ca.key" | tr -d '\n')" "$(base64 -w 0 "$pki/ca.key")"; do
+        for key in "$(grep -v ^- "$pki/ca.key" | tr -d '\n')" "$(base64 -w 0 "$pki/ca.key")" "'$(base64 -w 0 "$pki/ca.key")'" \
+            "$(basenc --base64url "$pki/ca.key")" "$(basenc --base16 -w 0 "$pki/ca.key")"; do
             rk csr sign - --node cp1 --profile kubeadm --ca-cert "$pki/ca.crt" --ca-key "$key" <request >said 2>&1 || [ $? = 2 ]
             grep -q 'in the place of its path' said; [ "$(grep -cF "$(echo "$key" | cut -c 1-30)" said)" = 0 ]
         done"#;

@@ -244,7 +244,7 @@ fn q_a_node_with_a_foreign_range_for_pods_is_named_before_and_after_the_expiry()
     let failed = lab.kit("cp1", &["run", "--yes"]).exits(7);
     failed
         .says(named)
-        .says("kubectl patch node w1")
+        .says("kubectl --kubeconfig /etc/kubernetes/admin.conf patch node w1")
         .says("rescue-kit resume");
     let free = r#"{"metadata":{"finalizers":null}}"#;
     lab.kubectl("cp1", &["patch", "node", "w1", "--type=merge", "-p", free])
@@ -252,6 +252,34 @@ fn q_a_node_with_a_foreign_range_for_pods_is_named_before_and_after_the_expiry()
     lab.kubectl("cp1", &["delete", "node", "w1"]).ok();
     lab.kit("cp1", &["resume", "--yes"]).exits(0);
     lab.assert_recovered("cp1");
+}
+
+/// It runs, and waits for the lease of the one before it, for most of the time.
+#[test]
+fn q_a_controller_manager_that_exits_whenever_it_has_its_lease_does_not_work() {
+    let lab = ControlPlane::one();
+    let flags = r"--allocate-node-cidrs=true\n    - --cluster-cidr=10.244.0.0/25";
+    let pid = || lab.shell("cp1", "pidof kube-controller-manager || true");
+    lab.wait("lease of the first one", || {
+        lab.kit("cp1", &["verify"]).code == 0
+    });
+    let mut former = pid();
+    lab.shell("cp1", &format!("sed -i 's|- kube-controller-manager$|&\\n    - {flags}|' /etc/kubernetes/manifests/kube-controller-manager.yaml"));
+    // The first finds the lease of a sound controller manager, the second that of one which exited at once.
+    for _ in 0..2 {
+        lab.wait("next controller manager", || {
+            let listens = || {
+                lab.shell("cp1", "ss -Htln sport = 10257")
+                    .contains("LISTEN")
+            };
+            ![String::new(), former.clone()].contains(&pid()) && listens()
+        });
+        former = pid();
+        lab.kit("cp1", &["verify"])
+            .exits(3)
+            .says("does NOT work")
+            .says("controllers: ");
+    }
 }
 
 #[test]
@@ -270,6 +298,13 @@ fn q_a_rollback_stops_nothing_that_would_not_start_again() {
             .says("RK0025")
             .says("as that user, not as root");
     }
+    let advice = "systemd-run --wait --uid USER";
+    lab.kit("cp1", &["inspect"]).says(advice);
+    let as_user = advice.replace("USER", "nobody");
+    lab.shell(
+        "cp1",
+        &format!("{as_user} sh -c '[ $(id -un) = nobody ] && ! (: </dev/tty)'"),
+    );
     lab.shell("cp1", "umount /mnt/my*files");
     lab.kit("cp1", &["rollback", "--yes"]).exits(0);
     lab.kit("cp1", &["verify"]).ok();

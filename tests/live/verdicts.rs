@@ -117,7 +117,7 @@ fn a_webhook_that_refuses_leases_is_named_as_the_cause() {
     let failed = failed
         .exits(7)
         .says("failed calling webhook \"guard.example.com\"");
-    let said = failed.says("kubectl delete validatingwebhookconfiguration guard");
+    let said = failed.says("kubectl --kubeconfig /etc/kubernetes/admin.conf delete validatingwebhookconfiguration guard");
     lab.shell("cp1", "kubectl --kubeconfig /etc/kubernetes/admin.conf delete validatingwebhookconfiguration guard");
     said.says("rescue-kit resume");
     lab.kit("cp1", &["resume", "--yes"]).ok();

@@ -273,6 +273,7 @@ fn failed(kind: CheckKind) -> Option<Check> {
             "other nodes",
             "2 of 3 nodes do not report (w1, w2): their pods are evicted five minutes after the controllers work again",
         ),
+        CheckKind::Ranges => ("Nodes", "the API refused nodes with 500"),
         CheckKind::Kubelet => ("cp1", "the API refused the log with 500 InternalError"),
         CheckKind::Write => (
             "one that is read back",
@@ -309,7 +310,7 @@ fn failed(kind: CheckKind) -> Option<Check> {
     Some(Check::new(kind, subject, Some(why.to_owned())))
 }
 
-const LIVE: [CheckKind; 20] = [
+const LIVE: [CheckKind; 21] = [
     CheckKind::Runs,
     CheckKind::Served,
     CheckKind::Listens,
@@ -319,6 +320,7 @@ const LIVE: [CheckKind; 20] = [
     CheckKind::Lease,
     CheckKind::Heartbeat,
     CheckKind::Heartbeats,
+    CheckKind::Ranges,
     CheckKind::Kubelet,
     CheckKind::Write,
     CheckKind::Admission,

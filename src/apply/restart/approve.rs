@@ -9,6 +9,7 @@ use crate::apply::restart::control::millis;
 use crate::apply::restart::wait::{Stopped, Wait, Waited};
 use crate::apply::restart::{ANSWER, GateError, ProcessController};
 use crate::host::kube::{Kube, KubeError};
+use crate::node::kubeconfig::KUBECTL;
 use crate::node::profile::Role;
 use crate::observe::live::serving::{self, Kubelet, why_foreign};
 use crate::pki::name::word;
@@ -142,7 +143,7 @@ fn unread(request: &str, error: &GateError) -> String {
     }
     let all = serving::REQUESTS;
     format!(
-        "{text}; delete all requests without finalizers, which kubelets make again: kubectl delete --raw {all}"
+        "{text}; delete all requests without finalizers, which kubelets make again: {KUBECTL} delete --raw {all}"
     )
 }
 

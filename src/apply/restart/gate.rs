@@ -6,6 +6,7 @@ use crate::host::https::HttpsError;
 use crate::host::kube::KubeError;
 use crate::host::kubelet::DEVICE_PLUGIN_SOCKET;
 use crate::host::tls::TlsError;
+use crate::node::kubeconfig::KUBECTL;
 use crate::node::live_state::Obstacle;
 use crate::observe::clients::{ClientError, with_causes};
 
@@ -113,13 +114,18 @@ impl GateError {
             Self::Exits { reason, .. } => runbook::explanation(reason).unwrap_or_default(),
             // A user can cause that in many ways, and can choose or hide the error.
             Self::KubeletExits(reason) => {
-                let known = runbook::explanation(reason).map_or_else(String::new, |how| format!("{how}; "));
+                let known =
+                    runbook::explanation(reason).map_or_else(String::new, |how| format!("{how}; "));
                 format!("{known}{REBOOT}")
             },
-            Self::Starting => format!("see what it waits for: journalctl -u kubelet -n 20 | cat -v; {REBOOT}"),
+            Self::Starting => {
+                format!("see what it waits for: journalctl -u kubelet -n 20 | cat -v; {REBOOT}")
+            },
             Self::Refused { hint, .. } => hint.clone(),
             Self::SilentNodes(_) => {
-                "to go on without a node, whose pods are then evicted: kubectl -n kube-node-lease delete lease NODE".to_owned()
+                format!(
+                    "to go on without a node, whose pods are then evicted: {KUBECTL} -n kube-node-lease delete lease NODE"
+                )
             },
             Self::Stalled(_)
             | Self::Etcd(EtcdError::Https(

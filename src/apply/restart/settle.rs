@@ -60,27 +60,21 @@ impl ProcessController<'_> {
 
     /// Whether the lease was not renewed since its holder on this node was stopped, or for longer than any holder keeps it.
     fn has_stopped_holder(&self, name: &str, lease: &Lease) -> bool {
-        let Some(holder) = lease.holder.as_deref().filter(|holder| !holder.is_empty()) else {
+        if lease.holder.as_deref().is_none_or(str::is_empty) {
             return false;
-        };
+        }
         if cluster::seconds_since_renewal(lease, clock::system_now())
             .is_some_and(|seconds| seconds > cluster::EXPIRED)
         {
             return true;
         }
-        let facts = &self.inventory.facts;
-        let hostnames = facts
-            .all("fact:hostname")
-            .iter()
-            .chain(facts.all("fact:node-name"));
-        let mut hostnames = hostnames.map(|fact| format!("{}_", fact.value));
         let stopped = self.stopped.borrow();
         let since = stopped
             .iter()
             .rev()
             .find(|(known, _)| known == name)
             .map(|(_, at)| *at);
-        hostnames.any(|host| holder.starts_with(&host))
+        cluster::is_held_here(lease, &self.inventory.facts)
             && since
                 .zip(cluster::renewed_ns(lease))
                 .is_some_and(|(stopped, renewed)| renewed < stopped)

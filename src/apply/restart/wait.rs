@@ -4,12 +4,13 @@ use std::time::{Duration, Instant};
 
 use crate::apply::Event;
 use crate::apply::restart::patience::{Early, Patience};
-use crate::apply::restart::{ConvergeError, GateError, ProcessController};
+use crate::apply::restart::{ANSWER, ConvergeError, GateError, ProcessController};
 use crate::host::clock;
 use crate::node::live_state::Obstacle;
 use crate::node::profile::{CONTROLLER_MANAGER, Consumer};
 use crate::observe::clients::with_causes;
-use crate::observe::live::{health, obstacles};
+use crate::observe::live::health::pod_ranges;
+use crate::observe::live::obstacles;
 
 /// How often to tell what is awaited, so that a log has a line at least every ten seconds.
 const TELL: Duration = Duration::from_secs(9);
@@ -111,7 +112,10 @@ impl ProcessController<'_> {
             GateError::TooFewRenewals(_) | GateError::TooShort => true,
             _ => false,
         };
-        let of_api = || is_unsteady.then(|| health::nodes(&self.access()).1.pop())?;
+        let of_api = || {
+            let kube = is_unsteady.then(|| self.access().kube(ANSWER))?.ok()?;
+            pod_ranges::obstacle(&kube, &self.inventory.facts).ok()?
+        };
         match obstacles.into_iter().flatten().next().or_else(of_api) {
             Some(Obstacle { text, hint, .. }) => GateError::Refused {
                 text: format!("{why}; {text}"),

@@ -10,12 +10,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::diagnose::ca_generations::{Generations, Position};
 use crate::diagnose::defect::{self, Defect, RenewBefore};
-use crate::diagnose::remedy::{COPY_CA, Remedy};
+use crate::diagnose::remedy::{Remedy, copy_ca};
 use crate::node::facts::{CHANGEABLE, Fact};
 use crate::node::inventory::{
     AuthorityState, CredentialState, Found, FoundKind, Inventory, KeyPairState, Placement, Scope,
 };
 use crate::node::location::Observed;
+use crate::node::passwd::AS_USER;
 use crate::node::profile::{Profile, Software};
 use crate::node::temporary_access::ActiveGrant;
 use crate::pki::name::{Shown as _, quoted_path};
@@ -556,7 +557,7 @@ fn certificate_source(authority: &AuthorityState, inventory: &Inventory) -> Reme
             quoted_path(path)
         )
         .into(),
-        None => COPY_CA.into(),
+        None => copy_ca(),
     }
 }
 
@@ -779,12 +780,13 @@ fn mode_findings(
     let (mode, at) = (version.meta.mode, path.shown());
     // chmod follows links, and the path of a copy names another file on this machine.
     let is_here = matches!(inventory.scope, Scope::Live | Scope::Local);
-    let how = "with systemd-run --uid, never with su";
     let change_mode = || match version.meta.uid {
         _ if !is_here => format!("on the node itself, give it the mode {expected:04o}").into(),
         0 => Remedy::RestrictMode(mode & !expected, path.to_path_buf()),
-        uid => format!("as the user {uid}, not as root, give it the mode {expected:04o} ({how})")
-            .into(),
+        uid => {
+            format!("as the user {uid}, not as root, give it the mode {expected:04o} ({AS_USER})")
+                .into()
+        },
     };
     let mut all = Vec::new();
     if secret && mode & !expected & 0o077 != 0 {

@@ -79,6 +79,8 @@ pub struct Lease {
     pub holder: Option<String>,
     /// The time of the last renewal: RFC 3339 with microseconds.
     pub renewed: Option<String>,
+    /// When the holder took it, in the same format and by the same clock.
+    pub acquired: Option<String>,
     /// How often the holder has changed.
     pub transitions: u64,
     /// How many seconds after the last renewal another instance may take the lease.
@@ -476,6 +478,7 @@ impl Lease {
         Ok(Self {
             holder: text("holderIdentity"),
             renewed: text("renewTime"),
+            acquired: text("acquireTime"),
             transitions: number("leaseTransitions"),
             seconds: number("leaseDurationSeconds"),
             version: version

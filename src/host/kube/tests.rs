@@ -136,6 +136,7 @@ fn lease_object(holder: &str) -> Value {
         "spec": {
             "holderIdentity": holder,
             "renewTime": "2026-01-01T00:00:00.123456Z",
+            "acquireTime": "2025-12-31T00:00:00.000000Z",
             "leaseTransitions": 4,
             "leaseDurationSeconds": 15,
         },
@@ -257,6 +258,7 @@ fn reads_leases() {
         .unwrap()
         .unwrap();
     let want = Lease {
+        acquired: Some("2025-12-31T00:00:00.000000Z".to_owned()),
         holder: Some("node_1".to_owned()),
         renewed: Some("2026-01-01T00:00:00.123456Z".to_owned()),
         transitions: 4,

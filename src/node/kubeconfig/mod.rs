@@ -20,6 +20,10 @@ use crate::node::yaml::splice::{self, Change};
 use crate::node::yaml::{self, Kind, Node, YamlError};
 use crate::pki::name::printable;
 
+/// How a command for the operator calls kubectl on a node. Without the flag, or with a missing file in `KUBECONFIG`, kubectl asks
+/// `localhost:8080`. Any user can listen there, and his answers make it write files as root.
+pub const KUBECTL: &str = "kubectl --kubeconfig /etc/kubernetes/admin.conf";
+
 /// The largest file that is read: 4 MiB.
 pub const LIMIT: usize = 4 << 20;
 

@@ -13,6 +13,7 @@ use crate::host::systemd;
 use crate::node::inventory::Placement;
 use crate::node::live_state::{Live, Obstacle, ObstacleKind};
 use crate::node::location::{Blob, Kind, Observed, Place};
+use crate::node::passwd::AS_USER;
 use crate::node::profile::{Consumer, Profile, RestartKind, Role};
 use crate::node::static_pod::{self, Needs};
 use crate::observe::clients::{Access, with_causes};
@@ -173,7 +174,7 @@ pub(crate) fn of_kubelet(disk: &Disk, profile: &Profile) -> Vec<Obstacle> {
         obstacle(
             "/run",
             text,
-            "delete what fills it as its owner, not as root (with systemd-run --uid, never with su)",
+            &format!("delete what fills it as its owner, not as root ({AS_USER})"),
         )
     });
     let mount = kubelet::unreadable_mount().map(|what| {
@@ -183,7 +184,7 @@ pub(crate) fn of_kubelet(disk: &Disk, profile: &Profile) -> Vec<Obstacle> {
         obstacle(
             "mounts",
             text,
-            "unmount it (that of a user as that user, not as root; with systemd-run --uid, never with su)",
+            &format!("unmount it (that of a user as that user, not as root; {AS_USER})"),
         )
     });
     let groups = kubelet::unwatchable_groups().map(|what| {

@@ -224,7 +224,10 @@ pub(super) fn last_error_of(access: &Access, consumer: &Consumer) -> Option<Stri
     let log = match &consumer.restart {
         RestartKind::Systemd(unit) => process_log::of_unit(unit),
         RestartKind::Cri(name) => {
-            process_log::of_file(Path::new(&newest_detail(access, name)?.log_path))
+            // The newest container may have just started, because the one before it exited.
+            let details = details(access, name, 2).into_iter();
+            let mut logs = details.map(|one| process_log::of_file(Path::new(&one.log_path)));
+            return logs.find_map(|log| last_error_about(&log, host));
         },
         RestartKind::Command(_) => return None,
     };
@@ -235,16 +238,23 @@ pub(super) fn last_error_of(access: &Access, consumer: &Consumer) -> Option<Stri
 pub(super) fn pid_of(access: &Access, consumer: &Consumer) -> Option<u32> {
     match &consumer.restart {
         RestartKind::Systemd(unit) => Some(systemd::show(unit).ok()?.pid),
-        RestartKind::Cri(name) => newest_detail(access, name)?.pid,
+        RestartKind::Cri(name) => details(access, name, 1).pop()?.pid,
         RestartKind::Command(_) => None,
     }
 }
 
-fn newest_detail(access: &Access, name: &str) -> Option<ContainerDetail> {
-    let mut cri = access.runtime().ok()?;
-    let all = cri.containers().ok()?;
-    let node = access.inventory.node_name();
-    cri.container(&newest(name, node, &all)?.id).ok()?
+/// Up to `count` containers of a static pod, the newest first.
+fn details(access: &Access, name: &str, count: usize) -> Vec<ContainerDetail> {
+    let Ok(mut cri) = access.runtime() else {
+        return Vec::new();
+    };
+    let mut all = cri.containers().unwrap_or_default();
+    let next = || {
+        let id = newest(name, access.inventory.node_name(), &all)?.id.clone();
+        all.retain(|other| other.id != id);
+        cri.container(&id).ok()?
+    };
+    std::iter::from_fn(next).take(count).collect()
 }
 
 /// The state of a process that ended, and the last error in its log.

@@ -8,6 +8,7 @@
 use crate::host::etcd::EtcdError;
 use crate::host::kube::stored_uid;
 use crate::node::inventory::Inventory;
+use crate::node::kubeconfig::KUBECTL;
 use crate::node::location::{Blob, Observed, Place};
 use crate::observe::clients::{Access, with_causes};
 use crate::ops::access::granting::check_validity;
@@ -106,8 +107,10 @@ fn token_signer(target: &Target, inventory: &Inventory) -> Result<Signer, Access
 
 /// Reads the uid of a `ServiceAccount` from etcd, because there is no credential for the API server.
 fn uid_of(access: &Access, namespace: &str, name: &str) -> Result<String, AccessError> {
-    let hint = "name it: --uid UID (kubectl get serviceaccount NAME -o jsonpath={.metadata.uid})";
-    let refused = |why: String| AccessError::refused(why, hint);
+    let hint = format!(
+        "name it: --uid UID ({KUBECTL} get serviceaccount NAME -o jsonpath={{.metadata.uid}})"
+    );
+    let refused = |why: String| AccessError::refused(why, hint.as_str());
     let prefix = flags(access.inventory, "etcd-prefix").pop();
     let prefix = prefix.unwrap_or_else(|| "/registry".to_owned());
     let key = format!(

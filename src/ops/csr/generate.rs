@@ -11,6 +11,7 @@ use crate::host::fs::{Readers, RunDir, absolute, complete_together, write_togeth
 use crate::host::parallel;
 use crate::node::inventory::{AuthorityState, CredentialState, Inventory};
 use crate::node::location::{Blob, Observed, Place};
+use crate::node::passwd::AS_USER;
 use crate::observe::Depth;
 use crate::ops::csr::files::Text;
 use crate::ops::csr::{CsrError, KEPT, refuse_state_elsewhere, requests_dir};
@@ -111,7 +112,7 @@ fn recipe(
                 "{at} cannot be read, so the request for {} cannot name its CA",
                 credential.id
             ),
-            remedy: "put the CA's certificate there as the owner of its directory (with systemd-run --uid, never with su) and compare its sha256sum, or leave out the certificates that it signs: --skip".into(),
+            remedy: format!("put the CA's certificate there as the owner of its directory ({AS_USER}) and compare its sha256sum, or leave out the certificates that it signs: --skip").into(),
         });
     }
     recipe::recipe(credential, inventory, &target.profile, policy)

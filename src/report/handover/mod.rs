@@ -65,7 +65,7 @@ fn of(part: Part, cluster: &Cluster, settings: &Settings) -> Vec<File> {
             name: "cert-manager.yaml",
             what: "issuers and certificates for servers outside of the control plane",
             install: &[
-                "Read the comment at its top; delete what you do not need. Then: kubectl apply -f cert-manager.yaml",
+                "Read the comment at its top; delete what you do not need. Then: kubectl --kubeconfig /etc/kubernetes/admin.conf apply -f cert-manager.yaml",
             ],
             text: cert_manager::manifests(cluster),
         }],

@@ -1,8 +1,12 @@
 //! Reads from the API whether the controllers hold their leases and all kubelets report.
 
+use std::time::{Duration, Instant};
+
+use crate::host::clock;
 use crate::host::kube::{Kube, Lease};
+use crate::node::facts::Facts;
 use crate::node::live_state::{Check, CheckKind};
-use crate::node::profile::Role;
+use crate::node::profile::{Consumer, Role};
 use crate::observe::clients::Access;
 use crate::observe::live::health::{failed, serving};
 use crate::pki::utc::Utc;
@@ -14,22 +18,10 @@ const SECOND: i64 = 1_000_000_000;
 
 /// Checks the leases of the controllers, of this node and of all other nodes.
 pub(super) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
-    let leases = access
-        .profile
-        .consumer
-        .iter()
-        .filter_map(|consumer| consumer.lease.as_deref());
-    let now = crate::host::clock::system_now();
-    for name in leases {
-        health.push(match kube.lease("kube-system", name) {
-            // Another instance may be about to take over, for example after a restart of this one's API server.
-            Ok(Some(lease)) => {
-                Check::new(CheckKind::Lease, name, why_not_held(&lease, EXPIRED, now))
-            },
-            Ok(None) => Check::new(CheckKind::Lease, name, Some("does not exist".to_owned())),
-            Err(error) => failed(CheckKind::Lease, name, &error),
-        });
-    }
+    let by = Instant::now() + Duration::from_secs(EXPIRED.unsigned_abs());
+    let consumers = access.profile.consumer.iter();
+    health.extend(consumers.filter_map(|consumer| lease_of(access, kube, consumer, by)));
+    let now = clock::system_now();
     let node = access.inventory.node_name();
     health.extend(serving::look(access, kube));
     health.extend(own_node(access, kube).map(|node| heartbeat(kube, node, now)));
@@ -42,6 +34,63 @@ pub(super) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
             error.to_string(),
         )),
     });
+}
+
+/// Checks a controller's lease. While it does not yet show whether its holder works, waits until `by`.
+fn lease_of(access: &Access, kube: &Kube, consumer: &Consumer, by: Instant) -> Option<Check> {
+    let name = consumer.lease.as_deref()?;
+    let check = |failure| Check::new(CheckKind::Lease, name, failure);
+    let live = access.inventory.live.as_ref();
+    let process = live.and_then(|live| live.identity(&consumer.id));
+    let mut is_waiting = false;
+    let asked = clock::retry(by, Duration::from_millis(500), || {
+        let lease = match kube.lease("kube-system", name) {
+            Ok(Some(lease)) => lease,
+            Ok(None) => return Ok(check(Some("does not exist".to_owned()))),
+            Err(error) => return Ok(failed(CheckKind::Lease, name, &error)),
+        };
+        // Another instance may be about to take over, for example after a restart of this one's API server.
+        let failure = why_not_held(&lease, EXPIRED, clock::system_now());
+        let is_here = is_held_here(&lease, &access.inventory.facts);
+        // A controller that does not run here fails a check of its own.
+        if !is_waiting && (failure.is_some() || is_here && process.is_none()) {
+            return Ok(check(failure));
+        }
+        is_waiting = true;
+        let started_ns = process.filter(|_| is_here).map(|own| own.started_ns);
+        let failure = failure.or_else(|| why_unproved(&lease, started_ns));
+        failure.map_or_else(|| Ok(check(None)), Err)
+    });
+    Some(asked.unwrap_or_else(|why| check(Some(why))))
+}
+
+/// Whether the holder is a process of this node. It is named `HOSTNAME_UUID`.
+pub(crate) fn is_held_here(lease: &Lease, facts: &Facts) -> bool {
+    let host = lease.holder.as_deref().and_then(|all| all.rsplit_once('_'));
+    let mut own = ["fact:hostname", "fact:node-name"]
+        .into_iter()
+        .flat_map(|name| facts.all(name));
+    host.is_some_and(|(host, _)| own.any(|fact| fact.value == host))
+}
+
+/// For how many seconds a holder must have renewed its lease. A controller manager starts its controllers only when it has the lease, and
+/// exits within two seconds if it cannot.
+const STEADY: i64 = 5;
+
+/// Why a lease that has not expired does not show that a controller works. `started_ns`: the start of the process on the holder's node.
+fn why_unproved(lease: &Lease, started_ns: Option<i64>) -> Option<String> {
+    let (holder, renewed) = (lease.holder.as_deref()?, renewed_ns(lease)?);
+    let held = renewed.saturating_sub(nanoseconds(lease.acquired.as_deref()?)?) / SECOND;
+    // It is negative after the clock was set back.
+    if (0..STEADY).contains(&held) {
+        return Some(format!(
+            "is taken, but not kept: {holder} renewed it for only {held} s"
+        ));
+    }
+    let is_earlier = |started| renewed < started && started <= clock::now_ns();
+    started_ns
+        .is_some_and(is_earlier)
+        .then(|| format!("was last renewed by {holder}, which has exited since"))
 }
 
 /// Seconds without a renewal after which a holder has certainly given up its lease, and another one could take over: twice the lease's
@@ -66,10 +115,15 @@ pub(crate) fn seconds_since_renewal(lease: &Lease, now: Utc) -> Option<i64> {
     Some(now.since(Utc::from_unix(renewed_ns(lease)?.div_euclid(SECOND))))
 }
 
-/// When a lease was renewed, in nanoseconds since 1970. The API writes microseconds.
+/// When a lease was renewed, in nanoseconds since 1970.
 pub(crate) fn renewed_ns(lease: &Lease) -> Option<i64> {
-    let renewed = lease.renewed.as_deref()?.trim_end_matches('Z');
-    let (seconds, micros) = renewed.split_once('.').unwrap_or((renewed, "0"));
+    nanoseconds(lease.renewed.as_deref()?)
+}
+
+/// The API writes microseconds.
+fn nanoseconds(time: &str) -> Option<i64> {
+    let time = time.trim_end_matches('Z');
+    let (seconds, micros) = time.split_once('.').unwrap_or((time, "0"));
     let seconds = Utc::parse(&format!("{seconds}Z"))?;
     // Each node writes its own lease.
     let nanos = micros.parse::<i64>().ok()?.saturating_mul(1000);
@@ -137,6 +191,28 @@ fn other_nodes(leases: &[(String, Lease)], own: Option<&str>, now: Utc) -> Optio
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lease_shows_that_a_controller_works_only_if_it_keeps_it() {
+        let time = |second: u32| format!("2020-01-01T00:00:{second:02}.000000Z");
+        for (acquired, renewed, started, is_proved) in [
+            (10, 10, None, false),
+            (10, 14, None, false),
+            (10, 16, None, true),
+            (10, 16, Some(5), true),
+            (10, 16, Some(20), false),
+            (30, 16, None, true),
+        ] {
+            let lease = Lease {
+                holder: Some("cp1_a".to_owned()),
+                acquired: Some(time(acquired)),
+                renewed: Some(time(renewed)),
+                ..Lease::default()
+            };
+            let why = why_unproved(&lease, started.and_then(|at| nanoseconds(&time(at))));
+            assert_eq!(why.is_none(), is_proved, "{lease:?} {started:?}");
+        }
+    }
 
     /// Whoever has a token for joining can write the lease of any node.
     #[test]

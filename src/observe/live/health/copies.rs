@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::host::kube::{Kube, KubeError};
 use crate::node::inventory::AuthorityState;
+use crate::node::kubeconfig::KUBECTL;
 use crate::node::live_state::{Check, CheckKind};
 use crate::node::profile::ETCD_CAS;
 use crate::observe::clients::{Access, with_causes};
@@ -125,7 +126,7 @@ fn to_replace_in(namespace: &str) -> String {
     let copy = format!("-n {} configmap kube-root-ca.crt", quoted(namespace));
     format!(
         "once all control planes have dropped it, let Kubernetes make that copy again: \
-         kubectl patch {copy} --type=merge -p '{{\"metadata\":{{\"finalizers\":null}}}}', then: kubectl delete {copy}"
+         {KUBECTL} patch {copy} --type=merge -p '{{\"metadata\":{{\"finalizers\":null}}}}', then: {KUBECTL} delete {copy}"
     )
 }
 

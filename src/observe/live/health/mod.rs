@@ -2,7 +2,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod copies;
-mod pod_ranges;
+pub(crate) mod pod_ranges;
 pub(crate) mod proof;
 pub(crate) mod serving;
 pub(crate) mod worker;
@@ -39,16 +39,13 @@ pub(super) fn look(access: &Access, depth: Depth, live: &mut Live) {
     let has = |role: Role| access.profile.with_role(role).is_some();
     let seen = &*live;
     let silent = silent_member(access, seen);
-    let questions: [(bool, &(dyn Fn() -> _ + Sync)); 5] = [
+    let questions: [(bool, &(dyn Fn() -> _ + Sync)); 4] = [
         (has(Role::Etcd), &|| etcd(access, silent.as_deref(), depth)),
         (true, &|| {
             members(access, seen, depth == Depth::Proof || silent.is_none())
         }),
         (has(Role::ApiServer) && depth != Depth::Local, &|| {
             api(access, depth)
-        }),
-        (has(Role::ApiServer) && depth != Depth::Local, &|| {
-            nodes(access)
         }),
         (
             !has(Role::ApiServer) && access.profile.kubelet_reports(),
@@ -214,37 +211,6 @@ fn of_member(access: &Access, member: &Member, at: SocketAddr) -> Check {
     }
 }
 
-/// Looks for a Node that keeps the controller manager from starting.
-pub(crate) fn nodes(access: &Access) -> Asked {
-    let of_cluster = pod_ranges::of_cluster(&access.inventory.facts);
-    let asked = of_cluster.and_then(|of_cluster| {
-        Some(pod_ranges::obstacle(
-            &access.kube(TIMEOUT).ok()?,
-            of_cluster,
-        ))
-    });
-    match asked.transpose() {
-        Ok(found) => (Vec::new(), found.into_iter().flatten().collect()),
-        Err(error) => {
-            let check = Check::unchecked(
-                CheckKind::Heartbeats,
-                "ranges for pods",
-                with_causes(&error),
-            );
-            (
-                vec![check.with_hint("rescue-kit explain RK0026".to_owned())],
-                Vec::new(),
-            )
-        },
-    }
-}
-
-fn api(access: &Access, depth: Depth) -> Asked {
-    let mut health = Vec::new();
-    ask_api(access, depth, &mut health);
-    (health, Vec::new())
-}
-
 /// The checks that the API server reports. A busy one says for a moment that it is not ready, for example because etcd answered slowly,
 /// so a proof asks again.
 fn readiness(kube: &Kube, depth: Depth) -> Result<Vec<(String, bool)>, KubeError> {
@@ -262,30 +228,31 @@ fn readiness(kube: &Kube, depth: Depth) -> Result<Vec<(String, bool)>, KubeError
     asked.unwrap_or_else(Ok)
 }
 
-fn ask_api(access: &Access, depth: Depth, health: &mut Vec<Check>) {
+fn api(access: &Access, depth: Depth) -> Asked {
+    let alone = |check| (vec![check], Vec::new());
     let kube = match access.kube(TIMEOUT) {
         Ok(kube) => kube,
         Err(error) => {
             let why = error.to_string();
-            return health.push(Check::unchecked(CheckKind::Readyz, "kube-apiserver", why));
+            return alone(Check::unchecked(CheckKind::Readyz, "kube-apiserver", why));
         },
     };
-    match readiness(&kube, depth) {
-        Ok(checks) => {
-            for (name, passed) in checks {
-                let failure = (!passed).then(|| "reports that it is not ready".to_owned());
-                health.push(Check::new(
-                    CheckKind::Readyz,
-                    &format!("kube-apiserver {name}"),
-                    failure,
-                ));
-            }
-        },
+    let parts = match readiness(&kube, depth) {
+        Ok(parts) => parts.into_iter(),
         Err(error) => {
             let why = with_causes(&error);
-            return health.push(Check::new(CheckKind::Readyz, "kube-apiserver", Some(why)));
+            return alone(Check::new(CheckKind::Readyz, "kube-apiserver", Some(why)));
         },
-    }
+    };
+    let of_part = |(name, passed): (String, bool)| {
+        let failure = (!passed).then(|| "reports that it is not ready".to_owned());
+        Check::new(
+            CheckKind::Readyz,
+            &format!("kube-apiserver {name}"),
+            failure,
+        )
+    };
+    let mut health: Vec<Check> = parts.map(of_part).collect();
     match kube.who_am_i() {
         Ok((user, groups)) => {
             let who = format!("{user} of {}", groups.join(", "));
@@ -296,11 +263,17 @@ fn ask_api(access: &Access, depth: Depth, health: &mut Vec<Check>) {
             health.push(Check::new(CheckKind::Client, "administrator", Some(why)));
         },
     }
-    cluster::look(access, &kube, health);
+    cluster::look(access, &kube, &mut health);
     if depth == Depth::Proof {
-        proof::look(access, &kube, health);
-        copies::look(access, &kube, health);
+        proof::look(access, &kube, &mut health);
+        copies::look(access, &kube, &mut health);
     }
+    let found = pod_ranges::obstacle(&kube, &access.inventory.facts).unwrap_or_else(|error| {
+        let check = Check::unchecked(CheckKind::Ranges, "Nodes", with_causes(&error));
+        health.push(check.with_hint("rescue-kit explain RK0026"));
+        None
+    });
+    (health, found.into_iter().collect())
 }
 
 /// Checks that a TLS server listens on each port whose certificate is not in the profile.

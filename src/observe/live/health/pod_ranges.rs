@@ -8,11 +8,12 @@ use serde_json::Value;
 
 use crate::host::kube::{Kube, KubeError};
 use crate::node::facts::Facts;
+use crate::node::kubeconfig::KUBECTL;
 use crate::node::live_state::{Obstacle, ObstacleKind};
 use crate::pki::name::{quoted, word};
 
 /// `--cluster-cidr`, if the controller manager allocates the ranges from it.
-pub(super) fn of_cluster(facts: &Facts) -> Option<&str> {
+fn of_cluster(facts: &Facts) -> Option<Vec<Range>> {
     let flag = |name: &str| {
         let fact = facts.first(&format!("flag:kube-controller-manager:{name}"))?;
         Some(fact.value.as_str())
@@ -21,14 +22,17 @@ pub(super) fn of_cluster(facts: &Facts) -> Option<&str> {
     let allocates = flag("allocate-node-cidrs")? == "true"
         && flag("cidr-allocator-type").is_none_or(|kind| kind == "RangeAllocator")
         && !flag("controllers").is_some_and(is_off);
-    flag("cluster-cidr").filter(|_| allocates)
+    Range::list(flag("cluster-cidr").filter(|_| allocates)?)
 }
 
 /// The obstacle for the first such Node, which counts even if the list cannot be read to its end.
-pub(super) fn obstacle(kube: &Kube, of_cluster: &str) -> Result<Option<Obstacle>, KubeError> {
+pub(crate) fn obstacle(kube: &Kube, facts: &Facts) -> Result<Option<Obstacle>, KubeError> {
+    let Some(of_cluster) = of_cluster(facts) else {
+        return Ok(None);
+    };
     let mut found = None;
     let listed = kube.each("/api/v1/nodes", &mut |node| {
-        found = found.take().or_else(|| of_node(node, of_cluster));
+        found = found.take().or_else(|| of_node(node, &of_cluster));
     });
     match found {
         None => listed.map(|()| None),
@@ -36,11 +40,7 @@ pub(super) fn obstacle(kube: &Kube, of_cluster: &str) -> Result<Option<Obstacle>
     }
 }
 
-fn of_node(node: &Value, of_cluster: &str) -> Option<Obstacle> {
-    let of_cluster: Vec<Range> = of_cluster
-        .split(',')
-        .map(Range::parse)
-        .collect::<Option<_>>()?;
+fn of_node(node: &Value, of_cluster: &[Range]) -> Option<Obstacle> {
     let own = node["spec"]["podCIDRs"]
         .as_array()?
         .iter()
@@ -60,7 +60,7 @@ fn of_node(node: &Value, of_cluster: &str) -> Option<Obstacle> {
         ),
         hint: format!(
             "unless that flag is wrong, keep that node from the API server, then: \
-             kubectl patch node {node} --type=merge -p '{{\"metadata\":{{\"finalizers\":null}}}}', then: kubectl delete node {node}",
+             {KUBECTL} patch node {node} --type=merge -p '{{\"metadata\":{{\"finalizers\":null}}}}', then: {KUBECTL} delete node {node}",
             node = quoted(name)
         ),
     })
@@ -74,6 +74,10 @@ struct Range {
 }
 
 impl Range {
+    fn list(text: &str) -> Option<Vec<Self>> {
+        text.split(',').map(Self::parse).collect()
+    }
+
     fn parse(text: &str) -> Option<Self> {
         let (address, length) = text.trim().split_once('/')?;
         let address: IpAddr = address.parse().ok()?;
@@ -114,7 +118,8 @@ mod tests {
             (json!(["fd00::/64", "10.244.1.0/24"]), two, true),
         ] {
             let node = json!({ "metadata": { "name": "w1" }, "spec": { "podCIDRs": own } });
-            assert_eq!(of_node(&node, of_cluster).is_some(), is_foreign, "{own}");
+            let of_cluster = Range::list(of_cluster).unwrap();
+            assert_eq!(of_node(&node, &of_cluster).is_some(), is_foreign, "{own}");
         }
     }
 }

@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use crate::host::clock::wait_for;
 use crate::host::kube::{Kube, KubeError, Probe};
 use crate::host::tls;
+use crate::node::kubeconfig::KUBECTL;
 use crate::node::live_state::{Check, CheckKind};
 use crate::node::profile::{RestartKind, Role};
 use crate::observe::clients::{Access, with_causes};
@@ -106,13 +107,13 @@ pub(crate) fn remedy(kube: &Kube, refusal: &KubeError) -> Option<String> {
         let name = quoted(&text(&found["metadata"]["name"]));
         if *path != WEBHOOKS[1] && let Some(changer) = changer(kube) {
             return Some(format!(
-                "see whether a webhook changes the object so that it is refused: kubectl get mutatingwebhookconfiguration {changer} -o yaml; \
-                 what refuses it: kubectl get {kind} {name} -o yaml"
+                "see whether a webhook changes the object so that it is refused: {KUBECTL} get mutatingwebhookconfiguration {changer} -o yaml; \
+                 what refuses it: {KUBECTL} get {kind} {name} -o yaml"
             ));
         }
         Some(format!(
-            "start what it calls, or take it out of the way until then: kubectl get {kind} {name} -o yaml >{name}.yaml && kubectl delete {kind} {name}; \
-             later: kubectl create -f {name}.yaml"
+            "start what it calls, or take it out of the way until then: {KUBECTL} get {kind} {name} -o yaml >{name}.yaml && {KUBECTL} delete {kind} {name}; \
+             later: {KUBECTL} create -f {name}.yaml"
         ))
     })
 }
@@ -213,7 +214,7 @@ fn aggregated(kube: &Kube, now: Utc, health: &mut Vec<Check>) {
             (told, why) => told.or(why),
         };
         let check = Check::new(CheckKind::Aggregated, &name, failure);
-        health.push(check.with_hint(format!("kubectl describe apiservice {}", quoted(&name))));
+        health.push(check.with_hint(format!("{KUBECTL} describe apiservice {}", quoted(&name))));
     }
 }
 
@@ -270,7 +271,7 @@ fn webhooks(kube: &Kube, path: &str, now: Utc, health: &mut Vec<Check>) {
             let configuration = quoted(&text(&configuration["metadata"]["name"]));
             let kind = path.rsplit('/').next().unwrap_or_default();
             let hint = format!(
-                "renew its certificate with what installed it: kubectl describe {kind} {configuration}"
+                "renew its certificate with what installed it: {KUBECTL} describe {kind} {configuration}"
             );
             health.push(Check::new(CheckKind::Webhook, &name, failure).with_hint(hint));
         }

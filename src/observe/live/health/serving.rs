@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::host::kube::{Kube, KubeError};
 use crate::node::facts::Facts;
+use crate::node::kubeconfig::KUBECTL;
 use crate::node::live_state::{Check, CheckKind};
 use crate::node::profile::Role;
 use crate::observe::clients::Access;
@@ -79,7 +80,7 @@ impl<'a> Kubelet<'a> {
                 None => (why, "rescue-kit run --approve-serving".to_owned()),
                 Some(foreign) => (
                     format!("{why}, but {foreign}"),
-                    format!("kubectl certificate deny {name}; systemctl restart kubelet; if the kubelet asks for the same again, correct its addresses (--node-ip)"),
+                    format!("{KUBECTL} certificate deny {name}; systemctl restart kubelet; if the kubelet asks for the same again, correct its addresses (--node-ip)"),
                 ),
             };
             Check::new(CheckKind::Approval, self.node, Some(why)).with_hint(&hint)
