@@ -366,6 +366,27 @@ fn a_staging_takes_another_ca_or_key_only_with_the_digest_of_its_original() {
 }
 
 #[test]
+fn a_staging_adds_the_nodes_key_and_refuses_a_ca_that_renews_nothing_or_is_forged() {
+    let node = made("k3s");
+    let out = node.root.with_file_name("new");
+    let words = ["ca", "stage", "--out", &text(&out)];
+    let change = |script: &str| other("sh", &["-ec", script], &out.join("tls")).exits(0);
+    node.run(&words).exits(0);
+    change("mv client-ca.key ../../kept.key");
+    node.run(&words).exits(0);
+    change("cmp client-ca.key ../../kept.key; [ $(stat -c %a client-ca.key) = 600 ]");
+    // The last bytes are those of the signature.
+    change(
+        "sed '1,/-END/d' client-ca.crt >../../old.crt
+        { openssl x509 -in client-ca.crt -outform DER | head -c -4; printf fake; } | openssl x509 -inform DER -out ../../forged.crt
+        cat ../../forged.crt ../../old.crt >client-ca.crt",
+    );
+    node.run(&words).exits(5).says("--sha256 DIGEST");
+    change("cat ../../old.crt ../../old.crt >client-ca.crt");
+    node.run(&words).exits(5).says("renews nothing");
+}
+
+#[test]
 fn a_staging_that_fails_half_way_says_how_to_end_it() {
     let node = made("k3s");
     let out = node.root.with_file_name("rotation");

@@ -215,6 +215,9 @@ pub enum Command {
     Resume {
         /// Name of the run [default: the interrupted one]
         run: Option<String>,
+        /// Start a controller manager that --hold-controllers held back although some nodes do not report; it then evicts their pods
+        #[arg(long, env = "RESCUE_KIT_DESPITE_NODES", value_parser = FalseyValueParser::new())]
+        despite_nodes: bool,
         #[command(flatten)]
         keeping: Keeping,
     },

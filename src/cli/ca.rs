@@ -145,7 +145,8 @@ fn bundle(context: &Context, args: &CaBundle) -> Result<Exit, Failure> {
     if !context.global.quiet {
         for cert in certs {
             let subject = printable(&cert.subject.to_string());
-            stderr(&format!("{subject}\n  SHA-256 {}\n", cert.sha256()));
+            // A longer subject could hold another fingerprint.
+            stderr(&format!("{subject:.60}\n  SHA-256 {}\n", cert.sha256()));
         }
     }
     let Some(out) = &args.out else {

@@ -218,7 +218,7 @@ impl EndsProgram for CaError {
                 "issue it there, then on every node: rescue-kit ca rotate trust --from DIR"
             },
             Self::NotIssued { .. } => {
-                "put it there, followed by the CAs above it, and its key beside it; then repeat the command"
+                "copy that one file there, with the CAs above it at its end: install -m 644 -D FILE PLACE; then repeat the command, which adds this node's key"
             },
             Self::Unknown { .. } => {
                 "delete those that you did not put there; for each other, type what sha256sum says of its original, not of this copy: --sha256 DIGEST; \

@@ -251,6 +251,7 @@ pub(super) fn with_options(
         stop: &signals::before_step,
         tell: &|event| progress.event(&event),
         deadline: config::deadline(context.global)?,
+        despite_nodes: false,
         // The run's time does not include the time that the operator took to answer.
         watch: if context.global.yes {
             context.watch

@@ -62,6 +62,7 @@ pub(super) fn with_options<T>(
         tell: &|_| {},
         watch: context.watch,
         deadline: None,
+        despite_nodes: false,
     })
 }
 

@@ -11,7 +11,7 @@ use crate::cli::error::Failure;
 use crate::cli::execution;
 use crate::cli::exit::Exit;
 use crate::cli::pages;
-use crate::cli::terminal::{document, stdout};
+use crate::cli::terminal::{document, stdout, warning};
 use crate::host::parallel;
 use crate::ops::kit::verify::{self, Verified};
 use crate::ops::kit::{self, BINARY, Built, ExistingKit, File};
@@ -75,6 +75,13 @@ fn build(context: &Context, args: &KitBuild) -> Result<Exit, Failure> {
         context.answer("kit", None, true, &built);
     } else {
         stdout(&built_text(&built));
+    }
+    let owner = rustix::process::geteuid();
+    if !owner.is_root() {
+        warning(&format!(
+            "unless the stick has FAT, the user with the id {} on a node can exchange this program; there, mount the stick below /root",
+            owner.as_raw()
+        ));
     }
     Ok(Exit::Done)
 }

@@ -174,7 +174,11 @@ fn dispatch(arguments: &Arguments, words: &[std::ffi::OsString]) -> Result<Exit,
             approval,
             keeping,
         } => run::apply(&context, plan, approval, keeping),
-        Command::Resume { run, keeping } => run::resume(&context, run.as_deref(), keeping),
+        Command::Resume {
+            run,
+            despite_nodes,
+            keeping,
+        } => run::resume(&context, run.as_deref(), *despite_nodes, keeping),
         Command::Rollback {
             run,
             despite_expired,

@@ -22,6 +22,7 @@ use crate::ops::controller;
 use crate::ops::failure::RescueError;
 use crate::ops::origin::{self, Kind, Origin};
 use crate::ops::rescue;
+use crate::ops::run_options::RunOptions;
 use crate::ops::runs;
 use crate::ops::target::Target;
 use crate::pki::name::printable;
@@ -225,6 +226,7 @@ pub(super) fn apply(
 pub(super) fn resume(
     context: &Context,
     name: Option<&str>,
+    despite_nodes: bool,
     keeping: &Keeping,
 ) -> Result<Exit, Failure> {
     let mut target = context.target()?;
@@ -238,7 +240,7 @@ pub(super) fn resume(
         context,
         &target,
         &name,
-        (Direction::Forward, false),
+        Way::Forward { despite_nodes },
         keeping,
     )
 }
@@ -262,22 +264,27 @@ pub(super) fn rollback(
         let flag = if overwrite { " --overwrite" } else { "" };
         rescue::refuse_outage(&target, &name, &format!("rescue-kit rollback {name}{flag}"))?;
     }
-    end(
-        context,
-        &target,
-        &name,
-        (Direction::Back, overwrite),
-        keeping,
-    )
+    end(context, &target, &name, Way::Back { overwrite }, keeping)
+}
+
+/// How to end a run, with the flag that only this direction has.
+#[derive(Clone, Copy)]
+enum Way {
+    Forward { despite_nodes: bool },
+    Back { overwrite: bool },
 }
 
 fn end(
     context: &Context,
     target: &Target,
     name: &str,
-    (way, overwrite): (Direction, bool),
+    way: Way,
     keeping: &Keeping,
 ) -> Result<Exit, Failure> {
+    let (way, despite_nodes, overwrite) = match way {
+        Way::Forward { despite_nodes } => (Direction::Forward, despite_nodes, false),
+        Way::Back { overwrite } => (Direction::Back, false, overwrite),
+    };
     refuse_signing_for_copy(target, keeping.sign_key.as_deref())?;
     if context.global.check {
         return preview::resume_or_roll_back(context, target, name, way, overwrite);
@@ -295,6 +302,10 @@ fn end(
     };
     ask(context, &question)?;
     let done = with_options(context, &keeping, 0, |options| {
+        let options = &RunOptions {
+            despite_nodes,
+            ..options.clone()
+        };
         if overwrite {
             rescue::roll_back_over(target, name, options)
         } else {

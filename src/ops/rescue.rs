@@ -591,14 +591,16 @@ fn process_controller<'a>(
     options: &RunOptions<'a>,
 ) -> Option<ProcessController<'a>> {
     inventory.live.as_ref()?;
-    Some(ProcessController::new(
+    let mut controller = ProcessController::new(
         &target.disk,
         &target.profile,
         inventory,
         options.stop,
         options.tell,
         options.deadline,
-    ))
+    );
+    controller.despite_nodes = options.despite_nodes;
+    Some(controller)
 }
 
 /// What a run has to reach.

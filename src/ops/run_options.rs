@@ -21,6 +21,7 @@ pub struct RunMetadata {
 }
 
 /// What a run needs besides its plan.
+#[derive(Clone)]
 pub struct RunOptions<'a> {
     pub metadata: RunMetadata,
     /// The place for a second copy of the backup.
@@ -37,4 +38,6 @@ pub struct RunOptions<'a> {
     pub watch: Stopwatch,
     /// No new step begins after this time.
     pub deadline: Option<Instant>,
+    /// Whether to start a controller that is held back although some nodes do not report.
+    pub despite_nodes: bool,
 }

@@ -95,6 +95,8 @@ pub fn stage(target: &Target, out: &Path, trusted: Trusted) -> Result<Staged, Ca
             .map_err(|error| half(error.into()))?;
         if !cert.exists() {
             renew(target, authority, inventory.at, (cert, key)).map_err(half)?;
+        } else if !key.exists() {
+            add_key(target, authority, (cert, key)).map_err(half)?;
         }
         let checked = check(authority, inventory.at, (cert, key))?;
         is_forced |= !checked.is_successor;
@@ -194,7 +196,7 @@ fn refuse_files_of_others(host: &Disk, directory: &Path) -> Result<(), StoreErro
             Kind::Directory => refuse_files_of_others(host, &path)?,
             Kind::File => {},
             Kind::Link | Kind::Special => {
-                let why = "is neither a file nor a directory".to_owned();
+                let why = "is neither a file nor a directory, and a key that you copied to that name may have leaked".to_owned();
                 return Err(StoreError::Refused { path, why });
             },
         }
@@ -232,18 +234,35 @@ fn renew(
         &[San::Dns(format!("renewed-{}", at.compact().to_lowercase()))],
     )?;
     let all = std::iter::once(&new).chain(old).map(Cert::to_pem);
-    let name = |path: &Path| {
-        path.file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned()
-    };
     let files = vec![
-        NewFile::new(name(cert), &all.collect::<String>(), ""),
-        NewFile::new(name(key), &private.to_pem(), ""),
+        NewFile::new(name_of(cert), &all.collect::<String>(), ""),
+        NewFile::new(name_of(key), &private.to_pem(), ""),
     ];
     write_all(cert.parent().unwrap_or(cert), files, Readers::OwnerAlone)?;
     Ok(())
+}
+
+/// Writes the node's key beside a certificate that was issued for it. The operator's `cp` would follow a link that came with the certificate.
+fn add_key(
+    target: &Target,
+    authority: &AuthorityState,
+    (cert, key): (&Path, &Path),
+) -> Result<(), CaError> {
+    let text = read(&Disk::open(Path::new("/"))?, cert)?;
+    let issued = Cert::all_from_plain_pem(&text).unwrap_or_default();
+    let own = &chain_of(authority)?[0];
+    if issued.first().is_none_or(|issued| issued.spki != own.spki) {
+        return Ok(());
+    }
+    let pem = read(&target.disk, &authority.key_path)?;
+    let private = private_key(&authority.key_path, &pem)?;
+    let file = NewFile::new(name_of(key), &private.to_pem(), "");
+    write_all(key.parent().unwrap_or(key), vec![file], Readers::OwnerAlone).map(drop)
+}
+
+fn name_of(path: &Path) -> String {
+    let name = path.file_name().unwrap_or_default();
+    name.to_string_lossy().into_owned()
 }
 
 struct Checked {
@@ -297,12 +316,19 @@ fn check(
         is_valid(by) && names(cert) != names(by) && crypto::verify(cert, by).is_ok()
     };
     let old = chain_of(authority)?;
+    if new.spki == old[0].spki && new.not_after <= old[0].not_after {
+        return Err(unfit(
+            "renews nothing: it ends no later than the CA of this node",
+        ));
+    }
     let is_successor = chain::way(new, others, old, &signed).is_ok();
-    let mut what = vec![format!("{} until {}", new.subject, new.not_after.date())];
+    // A longer one could hold another fingerprint.
+    let subject = |cert: &Cert| format!("{:.60}", cert.subject.to_string());
+    let mut what = vec![format!("{} until {}", subject(new), new.not_after.date())];
     let is_unknown = |cert: &Cert| old.iter().all(|own| own.spki != cert.spki);
     what.extend(is_unknown(new).then(|| format!("has another key ({})", new.sha256())));
     let added = others.iter().filter(|cert| !old.contains(cert));
-    what.extend(added.map(|cert| format!("also trusts {} ({})", cert.subject, cert.sha256())));
+    what.extend(added.map(|cert| format!("also trusts {} ({})", subject(cert), cert.sha256())));
     if !is_successor {
         what.push("the present CA does not vouch for it, so it needs --force".to_owned());
     }

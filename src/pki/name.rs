@@ -209,7 +209,33 @@ pub fn printable(text: &str) -> String {
 
 /// As [`printable`], for a path.
 pub fn printable_path(path: &Path) -> String {
-    printable(&path.to_string_lossy())
+    printable(&inert(&path.to_string_lossy()))
+}
+
+/// The characters with which a name could start a command in sh, zsh or fish.
+const OF_SHELL: [char; 9] = ['$', '`', ';', '&', '|', '<', '>', '(', '!'];
+
+fn in_percent(c: char) -> String {
+    format!("%{:02X}", u32::from(c))
+}
+
+/// Writes those characters as in a URL. Operators paste names from messages into commands, with or without quotes around them.
+fn inert(text: &str) -> String {
+    let present = OF_SHELL.into_iter().filter(|c| text.contains(*c));
+    present.fold(text.to_owned(), |text, c| text.replace(c, &in_percent(c)))
+}
+
+/// As [`word`], for one of several values that the operator may give back behind a flag, which splits them at commas.
+pub fn item(text: &str) -> String {
+    word(text).replace(',', &in_percent(','))
+}
+
+/// The name that [`item`] shows in this way.
+pub fn from_item(shown: &str) -> String {
+    let all = OF_SHELL.into_iter().chain([',']);
+    all.fold(shown.replace('\u{2423}', " "), |text, c| {
+        text.replace(&in_percent(c), &c.to_string())
+    })
 }
 
 /// As [`printable`], for a value that has no blanks, such as a name or a URL. With blanks and any length, whoever wrote the file could
@@ -219,7 +245,7 @@ pub fn word(text: &str) -> String {
     let shown: String = text.chars().take(LONGEST).collect();
     let rest = if shown.len() < text.len() { "..." } else { "" };
     let is_blank = |c| c != '\u{fffd}' && may_look_blank(c);
-    printable(&shown).replace(is_blank, "\u{2423}") + rest
+    printable(&inert(&shown)).replace(is_blank, "\u{2423}") + rest
 }
 
 /// Fonts show some signs and rare letters as a blank, and many that they lack.
@@ -245,7 +271,7 @@ pub fn is_sentence(name: &str) -> bool {
 
 /// Puts a path into a message. Whoever made a file or directory on a stick or in a home has chosen a part of its path.
 pub trait Shown {
-    /// The path as it is, or as one [`word`] if it reads like a part of the message.
+    /// The path without characters that start a command, and as one [`word`] if it reads like a part of the message.
     fn shown(&self) -> String;
 }
 
@@ -253,7 +279,7 @@ impl Shown for Path {
     fn shown(&self) -> String {
         let text = self.to_string_lossy();
         if !is_sentence(&text) {
-            return text.into_owned();
+            return inert(&text);
         }
         // Apart, so that a long path keeps the name of its file.
         let (directory, name) = text.split_at(text.rfind('/').unwrap_or(0));
@@ -409,6 +435,43 @@ mod tests {
     fn a_word_has_nothing_that_looks_like_a_blank() {
         let shown = word("hint\u{fe00}:\u{fffc}a\u{13441}b\u{e000}é");
         assert_eq!(shown, "hint\u{2423}:\u{fffd}a\u{2423}b\u{2423}é");
+    }
+
+    #[test]
+    fn a_shown_name_starts_no_command_wherever_it_is_pasted() {
+        for name in [
+            "a&id",
+            "a;id",
+            "a|id",
+            "$(id)",
+            "`id`",
+            "a';id;'",
+            "a\";id;\"",
+            "<(id)",
+            "a\\';id",
+        ] {
+            let path = Path::new(name);
+            for shown in [word(name), path.shown(), printable_path(path)] {
+                for quote in ["", "'", "\""] {
+                    let line = format!("id() {{ printf R%sN A; }}; cat {quote}{shown}{quote}");
+                    let said = std::process::Command::new("bash")
+                        .args(["-c", &line])
+                        .output();
+                    assert_eq!(said.as_ref().unwrap().stdout, b"", "{line}");
+                    assert!(
+                        !String::from_utf8_lossy(&said.unwrap().stderr).contains("RAN"),
+                        "{line}"
+                    );
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_shown_item_is_one_value_of_a_flag() {
+        let name = "AT&T (East), Inc.";
+        assert!(!item(name).contains([',', ' ', '&']));
+        assert_eq!(from_item(&item(name)), name);
     }
 
     #[test]

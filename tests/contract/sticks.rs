@@ -74,7 +74,7 @@ fn no_link_on_a_stick_is_followed() {
 fn the_hint_for_a_directory_on_a_stick_replaces_no_file_of_the_operator() {
     let script = r#"rk ca rotate begin --out new --yes; cp -r new stick; mkdir stick/new/.ssh; touch stick/new/.git stick/new/HEAD
         refused 'is on a removable disk' ca rotate trust --from stick/new --yes
-        eval "$(tr -s ' \n\\' ' ' <~/said | grep -o 'find .*+')"
+        eval "$(tr -s ' \n\\' ' ' <~/said | grep -o 'find .* --')"
         [ ! -e ~/.ssh ]; [ "$(ls -A ~/tmp.*)" = "$(ls new)" ]
         rk ca rotate trust --from ~/tmp.* --yes"#;
     with_stick("ext4", script);
@@ -2320,6 +2320,15 @@ fn no_plan_is_saved_that_apply_would_not_read() {
         for file in new/*.crt; do for copy in $(seq 7); do cat large; done >>$file; done
         refused 'which .apply. does not read' plan --ca-from new --out plan.json; [ ! -e plan.json ]
         rk run --ca-from new --yes"#;
+    with_stick("ext4", script);
+}
+
+#[test]
+fn the_hint_to_copy_a_folder_copies_few_files_and_no_fifo() {
+    let script = r#"rk ca rotate begin --out new --yes; cp -r new stick/; (cd stick/new; touch $(seq -f %g.pub 99))
+        refused 'is on a removable disk' ca rotate trust --from stick/new --yes
+        [ "$(eval "$(tr -s ' \n\\' ' ' <~/said | grep -o 'find .* --')" | wc -l)" = 32 ]
+        mkfifo stick/fifo; refused 'is no directory' ca rotate trust --from stick/fifo --yes"#;
     with_stick("ext4", script);
 }
 

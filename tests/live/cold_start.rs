@@ -45,6 +45,24 @@ fn a_rehearsal_finds_what_a_cold_start_would_lack() {
     assert_eq!(lab.sandboxes("cp1"), before, "a rehearsal changes nothing");
 }
 
+/// A worker can make its lease so large that the API does not delete it.
+#[test]
+fn a_node_that_never_reports_does_not_hold_the_controllers_back_for_good() {
+    let lab = ControlPlane::one();
+    let lease = r#"{"apiVersion":"coordination.k8s.io/v1","kind":"Lease","metadata":{"name":"w1","namespace":"kube-node-lease"}}"#;
+    lab.shell("cp1", &format!("echo '{lease}' | kubectl create -f -"));
+    lab.lab("expire", &[]);
+    lab.lab("power-cycle", &[]);
+    let held = ["run", "--hold-controllers", "--yes", "--deadline", "90s"];
+    lab.kit("cp1", &held)
+        .exits(7)
+        .says("w1")
+        .says("--despite-nodes");
+    lab.kit("cp1", &["resume", "--despite-nodes", "--yes"])
+        .exits(0);
+    lab.assert_recovered("cp1");
+}
+
 #[test]
 fn controllers_are_held_back_until_every_kubelet_reports() {
     let lab = ControlPlane::one();

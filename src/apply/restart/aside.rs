@@ -87,6 +87,12 @@ impl ProcessController<'_> {
                 ..Converged::default()
             });
         }
+        if self.despite_nodes {
+            return Ok(Converged {
+                seen: vec!["did not wait for the kubelets: --despite-nodes".to_owned()],
+                ..Converged::default()
+            });
+        }
         let wait = Wait {
             who: "the kubelets of all nodes",
             consumer: None,

@@ -6,7 +6,6 @@ use crate::host::https::HttpsError;
 use crate::host::kube::KubeError;
 use crate::host::kubelet::DEVICE_PLUGIN_SOCKET;
 use crate::host::tls::TlsError;
-use crate::node::kubeconfig::KUBECTL;
 use crate::node::live_state::Obstacle;
 use crate::observe::clients::{ClientError, with_causes};
 
@@ -123,9 +122,7 @@ impl GateError {
             },
             Self::Refused { hint, .. } => hint.clone(),
             Self::SilentNodes(_) => {
-                format!(
-                    "to go on without a node, whose pods are then evicted: {KUBECTL} -n kube-node-lease delete lease NODE"
-                )
+                "rescue those nodes, or let their pods be evicted by giving `resume` the flag --despite-nodes".to_owned()
             },
             Self::Stalled(_)
             | Self::Etcd(EtcdError::Https(

@@ -73,6 +73,8 @@ pub struct ProcessController<'a> {
     pub tell: &'a dyn Fn(Event),
     /// No wait continues after this time.
     pub deadline: Option<Instant>,
+    /// Whether to go on without waiting for the kubelets of other nodes.
+    pub despite_nodes: bool,
     /// The leases of the processes that this run stopped: their names and the times.
     stopped: RefCell<Vec<(String, i64)>>,
     /// Whether the kubelet is stopped during the present step.
@@ -101,6 +103,7 @@ impl<'a> ProcessController<'a> {
             stop,
             tell,
             deadline,
+            despite_nodes: false,
             stopped: RefCell::default(),
             is_holding: Cell::new(false),
             is_blind: Cell::new(false),

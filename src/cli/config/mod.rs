@@ -630,13 +630,13 @@ fn refuse_disguised(root: &Path) -> Result<(), Failure> {
 }
 
 /// The command that copies a file, or the certificates and keys of a directory, into a new directory, where they replace none of the
-/// operator's. Other files, such as `.git`, can have his shell's prompt run a program.
+/// operator's. Other files, such as `.git`, can have his shell's prompt run a program, and countless ones would fill his disk.
 pub fn copy(path: &Path) -> String {
     let name = quoted_path(path);
     if path.is_dir() {
         let names = "'(' -name '*.crt' -o -name '*.key' -o -name '*.pub' ')'";
         format!(
-            "find {name} -maxdepth 1 -type f -size -1024k {names} -exec cp -vt \"$(mktemp -d -p ~)\" {{}} +"
+            "find {name} -maxdepth 1 -type f -size -1024k {names} -print0 | head -zn 32 | xargs -0 cp -vt \"$(mktemp -d -p ~)\" --"
         )
     } else {
         format!("cp -vt \"$(mktemp -d -p ~)\" -- {name}")

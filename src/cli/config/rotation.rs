@@ -50,6 +50,14 @@ fn refuse_open<'a>(dir: &Path, ids: impl Iterator<Item = &'a String>) -> Result<
     const HINT: &str = "if another user may have read a key there, undo `trust` where it is done (`rollback`), and make new ones with `begin`; copy the directory only into root's home: scp -rp DIR root@NODE:";
     // One look only: a user can exchange his directory before a second one.
     if let Some(place) = foreign(dir)? {
+        if !dir.is_dir() {
+            let text = format!("{} is no directory", dir.shown());
+            return Err(Failure::new(
+                Exit::Refused,
+                text,
+                "name the one that `begin` wrote",
+            ));
+        }
         let mut failure = name_a_copy(&copy(dir), place);
         let hint = &failure.ending.remedy;
         failure.ending.remedy = format!("if it has keys and is not encrypted, whoever had it has the keys: make new ones with `begin`; otherwise {hint}").into();

@@ -38,7 +38,9 @@ use crate::ops::target::{self, Target};
 use crate::pki::cert_template::Usage;
 use crate::pki::digest::Digest;
 use crate::pki::issue::Authority;
-use crate::pki::name::{Shown as _, printable, printable_path, quoted, quoted_path, visible, word};
+use crate::pki::name::{
+    Shown as _, from_item, printable, printable_path, quoted, quoted_path, visible, word,
+};
 use crate::plan::Policy;
 use crate::plan::csr_folder::MANIFEST;
 use crate::plan::csr_folder::terms::{self, ApiServerNames, Terms};
@@ -289,11 +291,11 @@ fn sign(context: &Context, args: &Sign) -> Result<Exit, Failure> {
     let mut terms = Terms {
         of_api_server: ApiServerNames::default(),
         names: args.allow_name.clone(),
-        // A refusal shows a blank as an open box, and the operator pastes that.
+        // The operator pastes what a refusal shows.
         subjects: args
             .allow_subject
             .iter()
-            .map(|name| name.replace('\u{2423}', " "))
+            .map(|name| from_item(name))
             .collect(),
         usages: args
             .allow_usage

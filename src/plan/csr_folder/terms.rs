@@ -8,7 +8,7 @@ use crate::node::profile::{Create, Credential, Profile};
 use crate::node::template;
 use crate::pki::cert_template::Usage;
 use crate::pki::csr::Request;
-use crate::pki::name::word;
+use crate::pki::name::{item, word};
 use crate::pki::san::San;
 use crate::plan::csr_folder::{Asks, Entry};
 
@@ -411,7 +411,7 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // A request can have thousands of names.
         let shown = |texts: &[String]| {
-            let words: Vec<String> = texts.iter().map(|text| word(text)).collect();
+            let words: Vec<String> = texts.iter().map(|text| item(text)).collect();
             match words.join(", ") {
                 all if all.chars().count() <= MOST_SHOWN => all,
                 all => format!("{all:.MOST_SHOWN$}..."),

@@ -60,7 +60,8 @@ fn of_node(node: &Value, of_cluster: &[Range]) -> Option<Obstacle> {
         ),
         hint: format!(
             "unless that flag is wrong, keep that node from the API server, then: \
-             {KUBECTL} patch node {node} --type=merge -p '{{\"metadata\":{{\"finalizers\":null}}}}', then: {KUBECTL} delete node {node}",
+             {KUBECTL} patch node {node} --type=merge -p '{{\"metadata\":{{\"finalizers\":null}}}}', then: {KUBECTL} delete node {node} --wait=false; \
+             if the Node stays: rescue-kit explain RK0026",
             node = quoted(name)
         ),
     })
