@@ -263,6 +263,9 @@ fn k3s_renews_its_certificates_itself_and_takes_cas_from_a_directory() {
     fs::create_dir(format!("{out}/cred")).unwrap();
     fs::write(format!("{out}/cred/passwd"), "").unwrap();
     node.run(&["ca", "stage", "--out", &out])
+        .exits(5)
+        .says("cred/passwd");
+    node.run(&["ca", "stage", "--out", &out, "--without-digest"])
         .exits(0)
         .prints("cred/passwd");
     let broken = format!("{out}/tls/server-ca.key");
@@ -383,7 +386,9 @@ fn a_staging_adds_the_nodes_key_and_refuses_a_ca_that_renews_nothing_or_is_forge
     );
     node.run(&words).exits(5).says("--sha256 DIGEST");
     change("cat ../../old.crt ../../old.crt >client-ca.crt");
-    node.run(&words).exits(5).says("renews nothing");
+    node.run(&words).exits(5).says("renew nothing");
+    let kept = node.run(&[&words[..], &["--without-digest"]].concat());
+    kept.exits(0).prints("ends no later than the present CA");
 }
 
 #[test]

@@ -23,6 +23,10 @@ fn every_kubectl_in_the_runbook_names_a_kubeconfig() {
         }
     }
     assert!(commands > 5, "{commands}");
+    let page = run(&["explain", "RK0026", "--output", "json"], &[]).exits(0);
+    page.prints(
+        "\"kubectl --kubeconfig /etc/kubernetes/admin.conf delete node NAME --wait=false\"",
+    );
     run(&["explain", "failed calling webhook"], &[])
         .exits(0)
         .prints("kubectl --kubeconfig /etc/kubernetes/admin.conf")

@@ -129,6 +129,20 @@ fn a_worker_installs_a_ca_that_was_renewed_on_a_control_plane() {
 
 /// It joined during the rotation, so no run of its own has added the new CA, which can be older than the former one.
 #[test]
+fn a_worker_that_got_the_key_of_a_new_ca_says_so() {
+    let (control, node) = (Node::real("p256", "fresh"), worker("p256", "fresh"));
+    let new = control.root.with_file_name("new");
+    let from = new.to_str().unwrap();
+    let begin = ["ca", "rotate", "begin", "ca", "--out", from, "--yes"];
+    control.run(&begin).exits(0);
+    let trust = ["ca", "rotate", "trust", "--from", from, "--check"];
+    node.run(&trust).says("got the key of a new CA");
+    assert!(!control.run(&trust).stderr.contains("got the key"));
+    fs::remove_file(new.join("ca.key")).unwrap();
+    assert!(!node.run(&trust).stderr.contains("got the key"));
+}
+
+#[test]
 fn a_worker_does_not_guess_which_of_two_companys_cas_is_the_new_one() {
     let node = worker("p256", "fresh");
     let other = Node::real("intermediate", "fresh");

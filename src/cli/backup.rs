@@ -26,7 +26,7 @@ use crate::ops::rescue;
 use crate::ops::restore;
 use crate::ops::target::Target;
 use crate::pki::digest::Digest;
-use crate::pki::name::{Shown as _, printable, printable_path, quoted, word};
+use crate::pki::name::{Shown as _, printable, quoted, word};
 
 pub(super) fn backup(context: &Context, command: &BackupCommand) -> Result<Exit, Failure> {
     match command {
@@ -216,7 +216,7 @@ fn restore(
     for (place, why) in left {
         let text = format!(
             "{} is not restored, because {why}",
-            printable_path(place.path())
+            printable(&place.path().shown())
         );
         warning(&text);
     }

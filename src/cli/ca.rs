@@ -15,6 +15,7 @@ use crate::cli::terminal::{stderr, stdout, warning};
 use crate::cli::{config, execution, preview, run};
 use crate::diagnose::listing::rotation as listing;
 use crate::node::inventory::Inventory;
+use crate::node::profile::Role;
 use crate::observe::Depth;
 use crate::ops::ca::{self, Made};
 use crate::ops::rotate;
@@ -88,7 +89,7 @@ fn stage(context: &Context, out: &Path, trusted: Trusted) -> Result<Exit, Failur
     let warn = || {
         if staged.unknown > 0 {
             warning(&format!(
-                "{} of these files bring a CA or key that this node does not have, or are not checked; the server may take them, so first compare each with its original",
+                "{} of these files bring a CA or key that this node does not have, renew nothing, or are not checked; the server may take them, so first compare each with its original",
                 staged.unknown
             ));
         }
@@ -163,7 +164,7 @@ pub(super) fn report(context: &Context, made: &[Made]) -> Exit {
     } else {
         for file in made {
             // `ca stage` lists files that came on a stick.
-            let path = printable_path(&file.path).replace(char::is_whitespace, "\u{2423}");
+            let path = printable(&file.path.shown()).replace(char::is_whitespace, "\u{2423}");
             stdout(&format!("{path}  {}\n", file.what));
         }
     }
@@ -303,6 +304,16 @@ fn rotate_authorities(context: &Context, phase: Phase, args: &RotateArgs) -> Res
         )?),
         None => none(chosen(&args.ids, target.profile.authority.keys())),
     };
+    let is_worker = [Role::ApiServer, Role::Etcd]
+        .map(|role| target.profile.with_role(role))
+        .iter()
+        .all(Option::is_none)
+        && target.profile.with_role(Role::Kubelet).is_some();
+    if is_worker && successors.values().flatten().any(|new| new.key.is_some()) {
+        warning(
+            "this worker needs only the .crt files, but got the key of a new CA, too: whoever is root here can sign with it",
+        );
+    }
     run_phase(context, &target, args, phase, successors, BTreeMap::new())
 }
 

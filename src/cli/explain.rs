@@ -155,8 +155,8 @@ mod tests {
             .flat_map(|page| page.text.split('`').skip(1).step_by(2));
         let errors = runbook::errors::all();
         let of_errors = errors.iter().flat_map(|error| error.commands.clone());
-        let commands = typed.chain(named).chain(of_errors);
-        let own: Vec<&str> = commands
+        let commands = typed.chain(named.map(str::to_owned)).chain(of_errors);
+        let own: Vec<String> = commands
             .filter(|line| line.starts_with("rescue-kit "))
             .collect();
         assert!(own.len() > 100, "{}", own.len());

@@ -10,10 +10,22 @@ const MAX_TEXT: usize = 300;
 /// Reads three kinds of lines, which may have the prefix that the container runtime adds: those of klog
 /// (`E1217 11:41:33.123456 1 run.go:72] "command failed" err="..."`), etcd's JSON, and `Error: ...` or `panic: ...`.
 pub fn last_error(log: &str) -> Option<String> {
-    let messages = messages(log);
-    let errors: Vec<(bool, String)> = messages.iter().filter_map(|text| error_in(text)).collect();
-    let fatal = errors.iter().rev().find(|(is_fatal, _)| *is_fatal);
-    let (_, text) = fatal.or_else(|| errors.last())?;
+    last_words(log).or_else(|| last_with(log, false))
+}
+
+/// The error with which a process exited. No other one explains an exit: those of a server quote what any client sent.
+pub fn last_words(log: &str) -> Option<String> {
+    // The controller manager and the scheduler log this as an ordinary error, also after one that made them give up their lease.
+    let is_lost = |text: &String| text.to_lowercase().starts_with("leaderelection lost");
+    last_with(log, true).or_else(|| last_with(log, false).filter(is_lost))
+}
+
+fn last_with(log: &str, is_fatal: bool) -> Option<String> {
+    let mut errors = messages(log)
+        .into_iter()
+        .rev()
+        .filter_map(|text| error_in(&text));
+    let (_, text) = errors.find(|error| error.0 == is_fatal)?;
     Some(text.chars().take(MAX_TEXT).collect())
 }
 
@@ -111,7 +123,13 @@ fn of_klog(line: &str) -> Option<(bool, String)> {
         return None;
     }
     let Some((said, error)) = message.split_once(" err=") else {
-        return Some((is_fatal, message.trim_matches('"').to_owned()));
+        // The fields behind a quoted message can have the path of any request.
+        let said = if message.starts_with('"') && !is_fatal {
+            unquoted(message)
+        } else {
+            message.trim_matches('"').to_owned()
+        };
+        return Some((is_fatal, said));
     };
     let error = unquoted(error);
     let said = said.split("\" ").next().unwrap_or(said).trim_matches('"');
@@ -182,6 +200,15 @@ mod tests {
             last_error(log).unwrap(),
             "Error building controllers: no range"
         );
+    }
+
+    #[test]
+    fn the_path_of_a_request_does_not_explain_why_a_server_has_ended() {
+        let log = r#"E1230 11:21:50.1 1 timeout.go:140] "Post-timeout activity" method="GET" path="/etcd.yaml: unknown flag: --listen-peer-urls""#;
+        assert_eq!(last_words(log), None);
+        assert_eq!(last_error(log).unwrap(), "Post-timeout activity");
+        let lost = r#"E1230 10:59:51.2 1 server.go:337] "Leaderelection lost""#;
+        assert_eq!(last_words(lost).unwrap(), "Leaderelection lost");
     }
 
     #[test]

@@ -491,6 +491,12 @@ fn on_host(value: &str, mounts: &Mounts) -> String {
     parts.collect::<Vec<_>>().join(",")
 }
 
+/// The name under which a run hides a manifest from the kubelet.
+pub fn hidden(manifest: &Path) -> PathBuf {
+    let name = manifest.file_name().unwrap_or_default().to_string_lossy();
+    manifest.with_file_name(format!(".rescue-kit-aside-{name}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -73,7 +73,12 @@ pub fn stage(target: &Target, out: &Path, trusted: Trusted) -> Result<Staged, Ca
             .map(|path| path.strip_prefix(&own).ok().map(|below| out.join(below)));
         // An agent has copies of the CA certificates, and no keys.
         let no_key = || CaError::NoKey(authority.cert_path.clone());
-        places.push(cert.zip(key).ok_or_else(no_key)?);
+        let (cert, key) = cert.zip(key).ok_or_else(no_key)?;
+        if !cert.exists() && authority.cert().is_some_and(|own| !own.self_issued()) {
+            let ca = authority.cert_path.clone();
+            return Err(CaError::NotIssued { ca, place: cert });
+        }
+        places.push((cert, key));
     }
     let mut files = Vec::new();
     let (mut is_forced, mut unknown) = (false, Vec::new());
@@ -213,12 +218,6 @@ fn renew(
 ) -> Result<(), CaError> {
     let old = chain_of(authority)?;
     let first = &old[0];
-    if !first.self_issued() {
-        return Err(CaError::NotIssued {
-            ca: authority.cert_path.clone(),
-            place: cert.to_path_buf(),
-        });
-    }
     require_root(target, authority, first)?;
     let pem = read(&target.disk, &authority.key_path)?;
     let private = private_key(&authority.key_path, &pem)?;
@@ -269,7 +268,7 @@ struct Checked {
     made: Made,
     /// Whether the old CA vouches for it. Without that, the server has to be told to take it.
     is_successor: bool,
-    /// Whether the file has a certificate for a key that the node does not trust yet, or one that no CA of the node signed.
+    /// Whether the file has a certificate for a key that the node does not trust yet, or one that no CA of the node signed, or renews nothing.
     is_unknown: bool,
 }
 
@@ -316,11 +315,6 @@ fn check(
         is_valid(by) && names(cert) != names(by) && crypto::verify(cert, by).is_ok()
     };
     let old = chain_of(authority)?;
-    if new.spki == old[0].spki && new.not_after <= old[0].not_after {
-        return Err(unfit(
-            "renews nothing: it ends no later than the CA of this node",
-        ));
-    }
     let is_successor = chain::way(new, others, old, &signed).is_ok();
     // A longer one could hold another fingerprint.
     let subject = |cert: &Cert| format!("{:.60}", cert.subject.to_string());
@@ -329,6 +323,8 @@ fn check(
     what.extend(is_unknown(new).then(|| format!("has another key ({})", new.sha256())));
     let added = others.iter().filter(|cert| !old.contains(cert));
     what.extend(added.map(|cert| format!("also trusts {} ({})", subject(cert), cert.sha256())));
+    let is_earlier = *new == old[0] || !is_unknown(new) && new.not_after < old[0].not_after;
+    what.extend(is_earlier.then(|| "ends no later than the present CA".to_owned()));
     if !is_successor {
         what.push("the present CA does not vouch for it, so it needs --force".to_owned());
     }
@@ -344,7 +340,7 @@ fn check(
     Ok(Checked {
         made,
         is_successor,
-        is_unknown: all.iter().any(|cert| is_unknown(cert) || !is_genuine(cert)),
+        is_unknown: is_earlier || all.iter().any(|cert| is_unknown(cert) || !is_genuine(cert)),
     })
 }
 

@@ -171,7 +171,7 @@ fn changes(plan: &Plan, seen: Option<&Inventory>, scope: Scope, paint: &dyn Pain
     for commit in &plan.phases.commit {
         let what = format!(
             "{} ({})",
-            printable(&commit.at.to_string()),
+            printable(&commit.at.path().shown()),
             printable(&commit.why)
         );
         text.push_str(&labelled(

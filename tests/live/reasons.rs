@@ -48,6 +48,20 @@ fn q_what_a_user_writes_into_the_kubelets_journal_is_not_its_last_error() {
 }
 
 #[test]
+fn q_a_manifest_that_an_abandoned_run_left_hidden_is_found() {
+    let lab = ControlPlane::one();
+    let at = "/etc/kubernetes/manifests";
+    let (own, hidden) = (
+        format!("{at}/kube-scheduler.yaml"),
+        format!("{at}/.rescue-kit-aside-kube-scheduler.yaml"),
+    );
+    lab.shell("cp1", &format!("mv {own} {hidden}"));
+    lab.kit("cp1", &["inspect"])
+        .exits(3)
+        .says(&format!("mv {hidden} {own}"));
+}
+
+#[test]
 fn a_process_on_the_port_and_a_missing_manifest_are_named_first() {
     let lab = ControlPlane::one();
     lab.lab("expire", &[]);

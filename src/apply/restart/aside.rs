@@ -12,6 +12,7 @@ use crate::host::clock::wait_for;
 use crate::host::fs::{StoreError, Times};
 use crate::node::location::{Blob, Meta, Observed, Place, Version};
 use crate::node::profile::Consumer;
+use crate::node::static_pod::hidden;
 use crate::observe::clients::with_causes;
 use crate::observe::live::{cluster, ports};
 use crate::pki::name::Shown as _;
@@ -152,10 +153,4 @@ impl ProcessController<'_> {
         let swapped = self.disk.swap(at, seen, new, meta, Times::Restore, TEMP);
         swapped.map(|_| ())
     }
-}
-
-/// The hidden name of a manifest.
-fn hidden(manifest: &Path) -> PathBuf {
-    let name = manifest.file_name().unwrap_or_default().to_string_lossy();
-    manifest.with_file_name(format!(".rescue-kit-aside-{name}"))
 }

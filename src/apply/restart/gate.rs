@@ -122,7 +122,7 @@ impl GateError {
             },
             Self::Refused { hint, .. } => hint.clone(),
             Self::SilentNodes(_) => {
-                "rescue those nodes, or let their pods be evicted by giving `resume` the flag --despite-nodes".to_owned()
+                "rescue those nodes; to have their pods evicted instead, give `resume` the flag --despite-nodes, or leave --hold-controllers out of a new run".to_owned()
             },
             Self::Stalled(_)
             | Self::Etcd(EtcdError::Https(

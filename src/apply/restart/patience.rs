@@ -8,7 +8,7 @@ use crate::apply::restart::{ANSWER, GateError, ProcessController};
 use crate::host::cri::ContainerState;
 use crate::host::process_log;
 use crate::host::systemd;
-use crate::node::last_error::last_error;
+use crate::node::last_error::last_words;
 use crate::node::profile::{Consumer, RestartKind, Role};
 use crate::observe::live::{obstacles, processes, proof};
 
@@ -177,7 +177,7 @@ impl ProcessController<'_> {
             RestartKind::Command(_) => return None,
         };
         // A process that was killed, for example because it needed too much memory, logs nothing.
-        let silent = || format!("exits with status {status} and logs no error");
-        Some((exits, last_error(&log).unwrap_or_else(silent)))
+        let silent = || format!("exits with status {status} and logs no fatal error");
+        Some((exits, last_words(&log).unwrap_or_else(silent)))
     }
 }

@@ -404,6 +404,10 @@ fn sign_folder(signing: &Signing, args: &Sign) -> Result<Signed, CsrError> {
             }
             stderr(&text::findings(&refusals(requests), &text::Plain));
             warn_of_copy(args, requests);
+            let several = refused_folders(requests);
+            if !several.is_empty() {
+                warning(&several);
+            }
         }
     })
 }

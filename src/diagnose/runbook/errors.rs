@@ -29,7 +29,7 @@ pub struct Entry {
     /// What it means on a node.
     pub means: String,
     /// Commands that show or fix the fault.
-    pub commands: Vec<&'static str>,
+    pub commands: Vec<String>,
     /// The codes of possible causes.
     pub pages: Vec<String>,
     /// The source file that creates the message.

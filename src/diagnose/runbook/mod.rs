@@ -49,7 +49,7 @@ pub struct Page {
     pub space: &'static str,
     /// The sections with their headings, as in the file.
     pub text: &'static str,
-    pub commands: Vec<&'static str>,
+    pub commands: Vec<String>,
 }
 
 /// The names and texts of all files.
@@ -129,9 +129,16 @@ fn page_of(space: &'static str, text: &'static str) -> Option<Page> {
     })
 }
 
-fn commands(text: &'static str) -> Vec<&'static str> {
-    let lines = text.lines().map(str::trim_start);
-    lines.filter_map(|line| line.strip_prefix("$ ")).collect()
+/// Each with its further lines, which follow a backslash.
+fn commands(text: &str) -> Vec<String> {
+    let mut joined = String::new();
+    for line in text.lines().map(str::trim_start) {
+        joined += &line
+            .strip_suffix('\\')
+            .map_or_else(|| format!("{line}\n"), str::to_owned);
+    }
+    let commands = joined.lines().filter_map(|line| line.strip_prefix("$ "));
+    commands.map(str::to_owned).collect()
 }
 
 #[cfg(test)]

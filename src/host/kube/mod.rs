@@ -6,6 +6,8 @@ mod stored;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
@@ -133,6 +135,14 @@ const VALUE: &str = "rescue-kit/value";
 /// How many objects and lists an answer may have. Each takes up to 700 bytes of memory, and a worker can store millions.
 const MOST_OBJECTS: usize = 400_000;
 
+/// A part of a collection.
+#[derive(Deserialize)]
+struct Page<T> {
+    items: Option<Vec<T>>,
+    #[serde(default)]
+    metadata: Value,
+}
+
 /// A client of one API server.
 #[derive(Clone)]
 pub struct Kube {
@@ -195,24 +205,43 @@ impl Kube {
 
     /// Shows all objects of a collection, page by page: together, they can be larger than the longest answer.
     pub fn each(&self, path: &str, see: &mut dyn FnMut(&Value)) -> Result<(), KubeError> {
+        self.pages(path, MOST_OBJECTS, see)
+    }
+
+    /// As [`Self::each`], but reads only the fields of `T`. So the objects may have any number of others.
+    pub fn each_as<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        see: &mut dyn FnMut(&T),
+    ) -> Result<(), KubeError> {
+        self.pages(path, usize::MAX, see)
+    }
+
+    fn pages<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        most_objects: usize,
+        see: &mut dyn FnMut(&T),
+    ) -> Result<(), KubeError> {
         let join = if path.contains('?') { '&' } else { '?' };
         let (mut next, mut limit) = (String::new(), PAGE);
         let (end, mut tokens) = (Instant::now() + LISTING, BTreeSet::new());
         while Instant::now() < end {
-            let page = self.get(&format!("{path}{join}limit={limit}&continue={next}"));
+            let path = format!("{path}{join}limit={limit}&continue={next}");
+            let page = self
+                .client
+                .request("GET", &path, None, None)
+                .map_err(KubeError::from);
+            let page = page.and_then(|response| self.parse(&path, response, most_objects));
             if let Err(KubeError::Https(HttpsError::TooLarge { .. }) | KubeError::TooLong(_)) = page
                 && limit > 1
             {
                 limit = 1;
                 continue;
             }
-            let page = page?;
-            page["items"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .for_each(&mut *see);
-            match page["metadata"]["continue"].as_str() {
+            let page: Page<T> = page?;
+            page.items.iter().flatten().for_each(&mut *see);
+            match page.metadata["continue"].as_str() {
                 None | Some("") => return Ok(()),
                 Some(token) if token.len() <= LONGEST_TOKEN && tokens.insert(token.to_owned()) => {
                     token.clone_into(&mut next);
@@ -390,7 +419,16 @@ impl Kube {
         body: Option<&[u8]>,
     ) -> Result<Value, KubeError> {
         let response = self.client.request(method, path, kind, body)?;
-        if response.body.len() > self.most || objects(&response.body) > MOST_OBJECTS {
+        self.parse(path, response, MOST_OBJECTS)
+    }
+
+    fn parse<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        response: Response,
+        most_objects: usize,
+    ) -> Result<T, KubeError> {
+        if response.body.len() > self.most || objects(&response.body) > most_objects {
             return Err(KubeError::TooLong(path.to_owned()));
         }
         if !is_success(&response) {

@@ -173,6 +173,26 @@ fn a_list_that_is_longer_than_the_longest_answer_is_read_in_pages() {
 }
 
 #[test]
+fn a_node_with_countless_objects_still_shows_the_fields_that_are_asked_for() {
+    #[derive(Deserialize)]
+    struct Named {
+        name: String,
+    }
+    let fake = Fake::start(|_, _, _| {
+        let images = "{},".repeat(MOST_OBJECTS);
+        (
+            200,
+            format!(r#"{{"items":[{{"images":[{images}0],"name":"w1"}}]}}"#),
+        )
+    });
+    assert!(fake.kube.each("/x", &mut |_| {}).is_err());
+    let mut names = Vec::new();
+    let mut see = |node: &Named| names.push(node.name.clone());
+    fake.kube.each_as("/x", &mut see).unwrap();
+    assert_eq!(names, ["w1"]);
+}
+
+#[test]
 fn a_list_whose_pages_repeat_is_not_read_for_ever() {
     let fake = Fake::start(|_, _, _| {
         (

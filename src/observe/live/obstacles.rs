@@ -281,6 +281,8 @@ fn manifest_aside(disk: &Disk, manifest: &Path, directories: &[&str]) -> Option<
         let written = meta.present()?.mtime;
         Some((written.seconds, written.nanos))
     };
+    // An abandoned run may have left it hidden.
+    let found = found.chain([static_pod::hidden(manifest)]);
     found.filter(is_ours).max_by_key(written)
 }
 

@@ -21,6 +21,7 @@ use crate::pki::csr::{self, Request};
 use crate::pki::digest::Digest;
 use crate::pki::issue;
 use crate::pki::key::{KeyAlgorithm, PrivateKey};
+use crate::pki::name::Shown as _;
 use crate::pki::san::San;
 use crate::pki::utc::Utc;
 use crate::plan::csr_folder::{Asks, Entry, Issuer, MANIFEST, Manifest, Node, SCHEMA};
@@ -102,7 +103,7 @@ fn recipe(
     }
     let authority = inventory.authority(&credential.signer);
     if authority.and_then(AuthorityState::cert).is_none() {
-        let at = authority.map(|authority| authority.cert_path.display().to_string());
+        let at = authority.map(|authority| authority.cert_path.shown());
         let at = at.unwrap_or_else(|| credential.signer.clone());
         return Err(Finding {
             code: Code::CaUnusable,

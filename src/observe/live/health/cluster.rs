@@ -6,6 +6,7 @@ use crate::host::clock;
 use crate::host::kube::{Kube, Lease};
 use crate::node::facts::Facts;
 use crate::node::live_state::{Check, CheckKind};
+use crate::node::location::Observed;
 use crate::node::profile::{Consumer, Role};
 use crate::observe::clients::Access;
 use crate::observe::live::health::{failed, serving};
@@ -18,7 +19,7 @@ const SECOND: i64 = 1_000_000_000;
 
 /// Checks the leases of the controllers, of this node and of all other nodes.
 pub(super) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
-    let by = Instant::now() + Duration::from_secs(EXPIRED.unsigned_abs());
+    let by = Instant::now() + TAKEOVER;
     let consumers = access.profile.consumer.iter();
     health.extend(consumers.filter_map(|consumer| lease_of(access, kube, consumer, by)));
     let now = clock::system_now();
@@ -36,12 +37,16 @@ pub(super) fn look(access: &Access, kube: &Kube, health: &mut Vec<Check>) {
     });
 }
 
+/// How long a controller that has just started may need to show that it works. The lease of the one before it lasts 15 seconds.
+const TAKEOVER: Duration = Duration::from_secs(40);
+
 /// Checks a controller's lease. While it does not yet show whether its holder works, waits until `by`.
 fn lease_of(access: &Access, kube: &Kube, consumer: &Consumer, by: Instant) -> Option<Check> {
     let name = consumer.lease.as_deref()?;
     let check = |failure| Check::new(CheckKind::Lease, name, failure);
     let live = access.inventory.live.as_ref();
-    let process = live.and_then(|live| live.identity(&consumer.id));
+    let identity = live.and_then(|live| Some(&live.consumer(&consumer.id)?.identity));
+    let process = identity.and_then(Observed::present);
     let mut is_waiting = false;
     let asked = clock::retry(by, Duration::from_millis(500), || {
         let lease = match kube.lease("kube-system", name) {
@@ -53,13 +58,19 @@ fn lease_of(access: &Access, kube: &Kube, consumer: &Consumer, by: Instant) -> O
         let failure = why_not_held(&lease, EXPIRED, clock::system_now());
         let is_here = is_held_here(&lease, &access.inventory.facts);
         // A controller that does not run here fails a check of its own.
-        if !is_waiting && (failure.is_some() || is_here && process.is_none()) {
+        if !is_waiting && (failure.is_some() || is_here && identity == Some(&Observed::Absent)) {
             return Ok(check(failure));
         }
         is_waiting = true;
         let started_ns = process.filter(|_| is_here).map(|own| own.started_ns);
         let failure = failure.or_else(|| why_unproved(&lease, started_ns));
-        failure.map_or_else(|| Ok(check(None)), Err)
+        let silent = seconds_since_renewal(&lease, clock::system_now()).unwrap_or(0);
+        match failure {
+            // Its holder has exited at once, and the next one would probably do the same.
+            Some(_) if silent > STEADY && short_hold(&lease).is_some() => Ok(check(failure)),
+            Some(why) => Err(why),
+            None => Ok(check(None)),
+        }
     });
     Some(asked.unwrap_or_else(|why| check(Some(why))))
 }
@@ -77,12 +88,18 @@ pub(crate) fn is_held_here(lease: &Lease, facts: &Facts) -> bool {
 /// exits within two seconds if it cannot.
 const STEADY: i64 = 5;
 
+/// For how many seconds the holder has renewed a lease, if for less than [`STEADY`].
+fn short_hold(lease: &Lease) -> Option<i64> {
+    let acquired = nanoseconds(lease.acquired.as_deref()?)?;
+    let held = renewed_ns(lease)?.saturating_sub(acquired) / SECOND;
+    // It is negative after the clock was set back.
+    (0..STEADY).contains(&held).then_some(held)
+}
+
 /// Why a lease that has not expired does not show that a controller works. `started_ns`: the start of the process on the holder's node.
 fn why_unproved(lease: &Lease, started_ns: Option<i64>) -> Option<String> {
     let (holder, renewed) = (lease.holder.as_deref()?, renewed_ns(lease)?);
-    let held = renewed.saturating_sub(nanoseconds(lease.acquired.as_deref()?)?) / SECOND;
-    // It is negative after the clock was set back.
-    if (0..STEADY).contains(&held) {
+    if let Some(held) = short_hold(lease) {
         return Some(format!(
             "is taken, but not kept: {holder} renewed it for only {held} s"
         ));

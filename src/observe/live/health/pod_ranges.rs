@@ -4,7 +4,7 @@
 
 use std::net::IpAddr;
 
-use serde_json::Value;
+use serde::Deserialize;
 
 use crate::host::kube::{Kube, KubeError};
 use crate::node::facts::Facts;
@@ -19,7 +19,7 @@ fn of_cluster(facts: &Facts) -> Option<Vec<Range>> {
         Some(fact.value.as_str())
     };
     let is_off = |all: &str| all.contains("-nodeipam") || all.contains("-node-ipam");
-    let allocates = flag("allocate-node-cidrs")? == "true"
+    let allocates = ["1", "t", "true"].contains(&&*flag("allocate-node-cidrs")?.to_lowercase())
         && flag("cidr-allocator-type").is_none_or(|kind| kind == "RangeAllocator")
         && !flag("controllers").is_some_and(is_off);
     Range::list(flag("cluster-cidr").filter(|_| allocates)?)
@@ -31,7 +31,7 @@ pub(crate) fn obstacle(kube: &Kube, facts: &Facts) -> Result<Option<Obstacle>, K
         return Ok(None);
     };
     let mut found = None;
-    let listed = kube.each("/api/v1/nodes", &mut |node| {
+    let listed = kube.each_as("/api/v1/nodes", &mut |node| {
         found = found.take().or_else(|| of_node(node, &of_cluster));
     });
     match found {
@@ -40,16 +40,31 @@ pub(crate) fn obstacle(kube: &Kube, facts: &Facts) -> Result<Option<Obstacle>, K
     }
 }
 
-fn of_node(node: &Value, of_cluster: &[Range]) -> Option<Obstacle> {
-    let own = node["spec"]["podCIDRs"]
-        .as_array()?
-        .iter()
-        .filter_map(Value::as_str);
+/// Only these fields are read: a node can fill the others with countless objects.
+#[derive(Deserialize)]
+struct Node {
+    metadata: Metadata,
+    spec: Spec,
+}
+
+#[derive(Deserialize)]
+struct Metadata {
+    name: String,
+}
+
+#[derive(Deserialize)]
+struct Spec {
+    #[serde(rename = "podCIDRs")]
+    ranges: Option<Vec<String>>,
+}
+
+fn of_node(node: &Node, of_cluster: &[Range]) -> Option<Obstacle> {
+    let own = node.spec.ranges.iter().flatten();
     let (_, range) = own.enumerate().find(|(index, range)| {
         let both = Range::parse(range).zip(of_cluster.get(*index));
         !both.is_some_and(|(range, cluster)| range.overlaps(cluster))
     })?;
-    let name = node["metadata"]["name"].as_str()?;
+    let name = &node.metadata.name;
     Some(Obstacle {
         kind: ObstacleKind::Node,
         subject: "nodes".to_owned(),
@@ -119,6 +134,7 @@ mod tests {
             (json!(["fd00::/64", "10.244.1.0/24"]), two, true),
         ] {
             let node = json!({ "metadata": { "name": "w1" }, "spec": { "podCIDRs": own } });
+            let node = serde_json::from_value(node).unwrap();
             let of_cluster = Range::list(of_cluster).unwrap();
             assert_eq!(of_node(&node, &of_cluster).is_some(), is_foreign, "{own}");
         }
