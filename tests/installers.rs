@@ -359,11 +359,15 @@ fn a_staging_takes_another_ca_or_key_only_with_the_digest_of_its_original() {
         let sum = other("sh", &["-ec", &script], &out.join("tls"))
             .exits(0)
             .stdout;
-        for more in [&[][..], &["--sha256", &"0".repeat(64)]] {
-            let refused = stage(more).exits(5).says(file).says("--sha256 DIGEST");
-            assert!(refused.stdout.is_empty() && !refused.stderr.contains(&sum[..16]));
+        let refused = stage(&[]).exits(5).says(file).says("--sha256 tls/NAME=");
+        assert!(refused.stdout.is_empty() && !refused.stderr.contains(&sum[..16]));
+        let of = |file: &str, sum: &str| stage(&["--sha256", &format!("tls/{file}={sum:.64}")]);
+        for (file, sum) in [(file, &"0".repeat(64)), ("server-ca.crt", &sum)] {
+            of(file, sum)
+                .exits(5)
+                .says("does not have the given digest");
         }
-        let taken = stage(&["--sha256", &sum[..64]]).exits(0);
+        let taken = of(file, &sum).exits(0);
         assert_eq!(taken.prints("rotate-ca --path").stderr, "");
     }
 }
@@ -384,9 +388,9 @@ fn a_staging_adds_the_nodes_key_and_refuses_a_ca_that_renews_nothing_or_is_forge
         { openssl x509 -in client-ca.crt -outform DER | head -c -4; printf fake; } | openssl x509 -inform DER -out ../../forged.crt
         cat ../../forged.crt ../../old.crt >client-ca.crt",
     );
-    node.run(&words).exits(5).says("--sha256 DIGEST");
+    node.run(&words).exits(5).says("did not make: 1");
     change("cat ../../old.crt ../../old.crt >client-ca.crt");
-    node.run(&words).exits(5).says("renew nothing");
+    node.run(&words).exits(5).says("did not make: 1");
     let kept = node.run(&[&words[..], &["--without-digest"]].concat());
     kept.exits(0).prints("ends no later than the present CA");
 }

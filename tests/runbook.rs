@@ -31,9 +31,9 @@ fn every_kubectl_in_the_runbook_names_a_kubeconfig() {
         .exits(0)
         .prints("kubectl --kubeconfig /etc/kubernetes/admin.conf")
         .prints("get mutatingwebhookconfigurations");
-    run(&["explain", "RK0025"], &[])
+    run(&["explain", "RK0301"], &[])
         .exits(0)
-        .prints("systemd-run --wait --uid");
+        .prints("systemd-run --description=- --wait --uid");
 }
 
 /// Error messages, each with the first runbook entry that explains it.

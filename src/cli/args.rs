@@ -499,9 +499,9 @@ pub enum CaCommand {
         /// Directory for the new files; files that it has are checked, not replaced
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
-        /// Digests of the originals of files there that bring another CA or key, or are no CA; a stick can be changed on its way
-        #[arg(long, value_name = "DIGEST", value_delimiter = ',', value_parser = digest)]
-        sha256: Vec<Digest>,
+        /// For each file that you put there, its path below DIR and the digest of its original; a stick can be changed on its way
+        #[arg(long, value_name = "FILE=DIGEST", value_parser = file_with_digest)]
+        sha256: Vec<(PathBuf, Digest)>,
         /// Take such files without --sha256; only if they were made on this machine
         #[arg(long)]
         without_digest: bool,
@@ -672,6 +672,13 @@ pub enum BackupCommand {
         #[command(flatten)]
         keeping: Keeping,
     },
+}
+
+fn file_with_digest(text: &str) -> Result<(PathBuf, Digest), String> {
+    let (file, sum) = text
+        .rsplit_once('=')
+        .ok_or("write it as tls/client-ca.crt=DIGEST")?;
+    Ok((file.into(), digest(sum)?))
 }
 
 fn digest(text: &str) -> Result<Digest, &'static str> {

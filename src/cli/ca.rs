@@ -89,7 +89,7 @@ fn stage(context: &Context, out: &Path, trusted: Trusted) -> Result<Exit, Failur
     let warn = || {
         if staged.unknown > 0 {
             warning(&format!(
-                "{} of these files bring a CA or key that this node does not have, renew nothing, or are not checked; the server may take them, so first compare each with its original",
+                "{} of these files were not made by this command; the server may take them, so first compare each with its original",
                 staged.unknown
             ));
         }

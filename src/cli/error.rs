@@ -145,9 +145,11 @@ impl EndsProgram for TargetError {
             Self::Tenants { .. } => {
                 Ending::refused("export the Secrets of one tenant into a directory of its own")
             },
-            Self::Mixed { export, .. } | Self::NoNamespace { export, .. } => Ending::refused(
-                format!("export the tenant's Secrets alone: kubectl {export} >secrets.yaml"),
-            ),
+            Self::Mixed { export, .. } | Self::NoNamespace { export, .. } => {
+                Ending::refused(format!(
+                    "export the tenant's Secrets alone: umask 077 && kubectl {export} >secrets.yaml"
+                ))
+            },
             Self::UnknownProfile(name) => {
                 let hint = meant(name, builtin::names(), "rescue-kit profile list");
                 Ending::unchanged(Exit::Usage, hint)
@@ -220,8 +222,11 @@ impl EndsProgram for CaError {
             Self::NotIssued { .. } => {
                 "copy that one file there, with the CAs above it at its end: install -m 644 -D FILE PLACE; then repeat the command, which adds this node's key"
             },
+            Self::OtherDigest(_) => {
+                "somebody may have changed it on its way: get it again from the issuer"
+            },
             Self::Unknown { .. } => {
-                "delete those that you did not put there; for each other, type what sha256sum says of its original, not of this copy: --sha256 DIGEST; \
+                "begin again in an empty directory if you did not put them there; else type, for each, what sha256sum says of its original, not of this copy: --sha256 tls/NAME=DIGEST; \
                  if they were made on this machine: --without-digest"
             },
             Self::NoCa(_) | Self::NoKey(_) => "run it on a server",

@@ -204,7 +204,13 @@ fn report(directory: &Path, verified: &Verified) -> String {
         lines.push(format!("NOT complete: `kit build` was interrupted; {how}"));
     }
     let faults = verified.faults.iter();
-    lines.extend(faults.map(|fault| format!("{} {}", word(&fault.name), printable(&fault.what))));
+    lines.extend(faults.map(|fault| {
+        format!(
+            "{} {}",
+            word(&Path::new(&fault.name).shown()),
+            printable(&fault.what)
+        )
+    }));
     if verified.intact {
         lines.push(format!(
             "intact: {}, {} files",
@@ -236,7 +242,7 @@ fn report(directory: &Path, verified: &Verified) -> String {
         _ => "the running program is not the one in the kit".to_owned(),
     });
     let extra = verified.extra.iter().take(SHOWN);
-    lines.extend(extra.map(|name| format!("other file: {}", word(name))));
+    lines.extend(extra.map(|name| format!("other file: {}", word(&Path::new(name).shown()))));
     if let Some(more) = verified
         .extra
         .len()

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::host::command;
-use crate::host::fs::rights::FIRST_USER;
 use crate::node::last_error::NEAR_LINE_MAX;
 
 const PROGRAMS: [&str; 2] = ["/usr/bin/journalctl", "/bin/journalctl"];
@@ -17,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// How many bytes at the end of a file are read. A component prints all its flags before it exits with a wrong one.
 const TAIL: u64 = 64 << 10;
 
-/// The last messages of a systemd unit that root or a system account wrote; empty if there is no journal.
+/// The last messages of a systemd unit; empty if there is no journal.
 pub fn of_unit(unit: &str) -> String {
     let program = PROGRAMS.into_iter().find(|path| Path::new(path).exists());
     // The newest first, because only the beginning of a long output is kept.
@@ -29,13 +28,10 @@ pub fn of_unit(unit: &str) -> String {
         "--reverse",
     ];
     let unit = format!("--unit={unit}");
-    // journald finds the unit of a message by the process id. Any user can get that of a process which has exited.
-    let senders: Vec<String> = (0..FIRST_USER).map(|uid| format!("_UID={uid}")).collect();
     let words: Vec<&str> = program
         .into_iter()
         .chain(options)
         .chain([unit.as_str()])
-        .chain(senders.iter().map(String::as_str))
         .collect();
     command::run(&words, &[("LC_ALL", "C")], TIMEOUT)
         .map_or_else(|_| String::new(), |said| oldest_first(&said.stdout))

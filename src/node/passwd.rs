@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
-/// How to act as another user. After `su`, his programs can type into root's terminal.
-pub const AS_USER: &str = "with systemd-run --wait --uid USER in front, never with su";
+/// How to act as another user. After `su`, his programs can type into root's terminal. Without a description, systemd writes the command line into a
+/// unit's file, where a line break in a name adds settings (seen with systemd 252).
+pub const AS_USER: &str =
+    "with systemd-run --description=- --wait --uid USER in front, never with su";
 
 /// The first id of an ordinary user or group (`login.defs(5)`, `UID_MIN`). Those below belong to the system and its services.
 pub const FIRST_USER: u32 = 1000;

@@ -76,8 +76,10 @@ pub enum CaError {
     /// The same for `ca stage`, which takes the new one from this place.
     #[error("{} is an intermediate CA: the CA above it has to issue the new one, which belongs in {}", ca.shown(), place.shown())]
     NotIssued { ca: PathBuf, place: PathBuf },
+    #[error("{} does not have the given digest", .0.shown())]
+    OtherDigest(PathBuf),
     /// Files for `ca stage` that somebody may have changed on their way.
-    #[error("the server would take files that bring a CA or key which this node does not have, renew nothing, or cannot be checked: {count}, such as {}", first.shown())]
+    #[error("the server would take files that this command did not make: {count}, such as {}", first.shown())]
     Unknown { first: PathBuf, count: usize },
     #[error("{} has no valid signature of its own key, so somebody may have changed it", .0.shown())]
     Changed(PathBuf),

@@ -35,15 +35,15 @@ pub struct Staged {
     pub next: [String; 2],
     /// The file with the token for agents. A token may contain the digest of a CA, which changes.
     pub token: PathBuf,
-    /// How many files with a CA or key that the node does not have, or that are not checked, have none of the given digests.
+    /// For how many files that this command did not make no digest was given.
     pub unknown: usize,
 }
 
-/// Why files that the node's CAs do not vouch for may be taken.
+/// Why files that this command did not make may be taken.
 #[derive(Clone, Copy)]
 pub struct Trusted<'a> {
-    /// The digests of their originals.
-    pub sha256: &'a [Digest],
+    /// Their paths below the directory, with the digests of their originals.
+    pub sha256: &'a [(PathBuf, Digest)],
     /// The operator says that nobody else had them.
     pub without_digest: bool,
 }
@@ -66,6 +66,12 @@ pub fn stage(target: &Target, out: &Path, trusted: Trusted) -> Result<Staged, Ca
     let host = Disk::open(Path::new("/"))?;
     if out.is_dir() {
         refuse_files_of_others(&host, &absolute(out))?;
+    }
+    for (name, digest) in trusted.sha256 {
+        let path = out.join(name);
+        if Digest::of(&read(&host, &path)?) != *digest {
+            return Err(CaError::OtherDigest(path));
+        }
     }
     let mut places = Vec::new();
     for authority in &inventory.authorities {
@@ -113,7 +119,7 @@ pub fn stage(target: &Target, out: &Path, trusted: Trusted) -> Result<Staged, Ca
     // First, because many of them would scroll the CAs away.
     let others = other_files(&host, out, &places)?;
     unknown.extend(others.iter().map(|file| file.path.clone()));
-    let unknown = count_uncompared(&host, unknown, trusted)?;
+    let unknown = count_uncompared(out, unknown, trusted)?;
     files.splice(..0, others);
     let force = if is_forced { " --force" } else { "" };
     let take = format!("{} {}{force}", software.rotate_ca, quoted_path(out));
@@ -125,15 +131,19 @@ pub fn stage(target: &Target, out: &Path, trusted: Trusted) -> Result<Staged, Ca
     })
 }
 
-/// Counts the files that have none of the given digests, and refuses them unless the operator vouches for them. The refusal does not show their
+/// Counts the files for which no digest was given, and refuses them unless the operator vouches for them. The refusal does not show their
 /// digests, which he would paste.
 fn count_uncompared(
-    host: &Disk,
+    out: &Path,
     mut paths: Vec<PathBuf>,
     trusted: Trusted,
 ) -> Result<usize, CaError> {
-    let is_compared = |text: Zeroizing<Vec<u8>>| trusted.sha256.contains(&Digest::of(&text));
-    paths.retain(|path| trusted.sha256.is_empty() || !read(host, path).is_ok_and(is_compared));
+    paths.retain(|path| {
+        trusted
+            .sha256
+            .iter()
+            .all(|(name, _)| out.join(name) != *path)
+    });
     match paths.first() {
         Some(first) if !trusted.without_digest => Err(CaError::Unknown {
             first: first.clone(),
@@ -161,10 +171,20 @@ fn is_renewal(ca: &AuthorityState, stage: &RunDir, name: &str) -> bool {
     if is_key {
         return crypto::is_key_of(&text, first);
     }
-    let certs = Cert::all_from_plain_pem(&text).unwrap_or_default();
-    certs.split_first().is_some_and(|(new, rest)| {
+    is_own_renewal(&Cert::all_from_plain_pem(&text).unwrap_or_default(), old)
+}
+
+/// Whether a file has what [`renew`] writes. Only the CA's key can make that.
+fn is_own_renewal(certs: &[Cert], old: &[Cert]) -> bool {
+    let both = certs.split_first().zip(old.first());
+    both.is_some_and(|((new, rest), first)| {
         rest == old && new.spki == first.spki && crypto::verify(new, first).is_ok()
     })
+}
+
+/// A renewal in the second in which the CA was made ends with it, but has another alternative name.
+fn is_later(new: &Cert, old: &Cert) -> bool {
+    new.not_after > old.not_after || new.not_after == old.not_after && new.sans != old.sans
 }
 
 /// All files below a directory but those of the CAs. The server takes `service.key` from there, which signs tokens, and passwords.
@@ -268,7 +288,7 @@ struct Checked {
     made: Made,
     /// Whether the old CA vouches for it. Without that, the server has to be told to take it.
     is_successor: bool,
-    /// Whether the file has a certificate for a key that the node does not trust yet, or one that no CA of the node signed, or renews nothing.
+    /// Whether the file is no renewal that this command made.
     is_unknown: bool,
 }
 
@@ -323,15 +343,11 @@ fn check(
     what.extend(is_unknown(new).then(|| format!("has another key ({})", new.sha256())));
     let added = others.iter().filter(|cert| !old.contains(cert));
     what.extend(added.map(|cert| format!("also trusts {} ({})", subject(cert), cert.sha256())));
-    let is_earlier = *new == old[0] || !is_unknown(new) && new.not_after < old[0].not_after;
+    let is_earlier = !is_unknown(new) && !is_later(new, &old[0]);
     what.extend(is_earlier.then(|| "ends no later than the present CA".to_owned()));
     if !is_successor {
         what.push("the present CA does not vouch for it, so it needs --force".to_owned());
     }
-    let is_genuine = |cert: &Cert| {
-        old.iter()
-            .any(|own| own == cert || crypto::verify(cert, own).is_ok())
-    };
     let made = Made {
         path: cert.to_path_buf(),
         what: what.join("; "),
@@ -340,7 +356,7 @@ fn check(
     Ok(Checked {
         made,
         is_successor,
-        is_unknown: is_earlier || all.iter().any(|cert| is_unknown(cert) || !is_genuine(cert)),
+        is_unknown: is_earlier || !is_own_renewal(&all, old),
     })
 }
 

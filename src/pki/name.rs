@@ -219,9 +219,12 @@ fn in_percent(c: char) -> String {
     format!("%{:02X}", u32::from(c))
 }
 
-/// Writes those characters as in a URL. Operators paste names from messages into commands, with or without quotes around them.
-fn inert(text: &str) -> String {
-    let present = OF_SHELL.into_iter().filter(|c| text.contains(*c));
+/// Those with which a shell would take a path for others, such as `'..'` and `{a,..}`. Names of servers have some of them.
+const OF_PATTERNS: [char; 7] = ['\'', '"', '\\', '{', '*', '?', '['];
+
+/// Writes these characters as in a URL. Operators paste names from messages into commands, with or without quotes around them.
+fn inert(text: &str, signs: &[char]) -> String {
+    let present = signs.iter().copied().filter(|c| text.contains(*c));
     present.fold(text.to_owned(), |text, c| text.replace(c, &in_percent(c)))
 }
 
@@ -245,7 +248,7 @@ pub fn word(text: &str) -> String {
     let shown: String = text.chars().take(LONGEST).collect();
     let rest = if shown.len() < text.len() { "..." } else { "" };
     let is_blank = |c| c != '\u{fffd}' && may_look_blank(c);
-    printable(&inert(&shown)).replace(is_blank, "\u{2423}") + rest
+    printable(&inert(&shown, &OF_SHELL)).replace(is_blank, "\u{2423}") + rest
 }
 
 /// Fonts show some signs and rare letters as a blank, and many that they lack.
@@ -277,9 +280,9 @@ pub trait Shown {
 
 impl Shown for Path {
     fn shown(&self) -> String {
-        let text = self.to_string_lossy();
+        let text = inert(&self.to_string_lossy(), &OF_PATTERNS);
         if !is_sentence(&text) {
-            return inert(&text);
+            return inert(&text, &OF_SHELL);
         }
         // Apart, so that a long path keeps the name of its file.
         let (directory, name) = text.split_at(text.rfind('/').unwrap_or(0));
@@ -464,6 +467,18 @@ mod tests {
                     );
                 }
             }
+        }
+    }
+
+    #[test]
+    fn a_shown_path_names_no_other_file_when_it_is_pasted() {
+        for name in ["'..'", "\"..\"", r".\.", "{a,..}", "/e*", "/et?", "/[e]tc"] {
+            let shown = Path::new(name).shown();
+            let line = format!("printf %s {shown}");
+            let said = std::process::Command::new("bash")
+                .args(["-c", &line])
+                .output();
+            assert_eq!(said.unwrap().stdout, shown.as_bytes());
         }
     }
 

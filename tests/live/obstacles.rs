@@ -296,10 +296,10 @@ fn q_a_rollback_stops_nothing_that_would_not_start_again() {
         refused
             .exits(5)
             .says("RK0025")
-            .says("as that user, not as root");
+            .says("leave the mount of a user to that user");
     }
-    let advice = "systemd-run --wait --uid USER";
-    lab.kit("cp1", &["inspect"]).says(advice);
+    let advice = "systemd-run --description=- --wait --uid USER";
+    lab.kit("cp1", &["explain", "RK0301"]).says(advice);
     let as_user = advice.replace("USER", "nobody");
     lab.shell(
         "cp1",

@@ -17,6 +17,12 @@ fn a_kubelet_with_an_unknown_flag_says_so_itself() {
     lab.wait("exit of the kubelet", || {
         lab.kit("cp1", &["inspect"]).stdout.contains(reason)
     });
+    // A user can forge a line of the journal, so the expired files come first.
+    let seen = lab.kit("cp1", &["inspect"]).stdout;
+    assert!(
+        seen.find("RK0201").unwrap() < seen.find("RK0024").unwrap(),
+        "{seen}"
+    );
     let failed = lab.kit("cp1", &["run", "--yes"]).exits(7).says(reason);
     failed
         .says("rescue-kit explain 'unknown flag'")
@@ -28,23 +34,6 @@ fn a_kubelet_with_an_unknown_flag_says_so_itself() {
     lab.kit("cp1", &["resume", "--yes"]).ok();
     lab.assert_recovered("cp1");
     assert_nothing_to_do(&lab, "cp1");
-}
-
-/// A user needs the process id of a kubelet that has exited. Here the unit runs his program itself.
-#[test]
-fn q_what_a_user_writes_into_the_kubelets_journal_is_not_its_last_error() {
-    let lab = ControlPlane::one();
-    let unit = r#"mkdir -p /run/systemd/system/kubelet.service.d; cd /run/systemd/system/kubelet.service.d
-        said='systemd-cat timeout 1 sh -c "echo Error: of user $$(id -u); exec tail -f /dev/null"'
-        printf '%s\n' '[Service]' ExecStart= "ExecStart=$said" "ExecStopPost=-setpriv --reuid=1500 $said" >zz.conf
-        systemctl daemon-reload; systemctl restart kubelet"#;
-    lab.shell("cp1", unit);
-    lab.wait("line of the user", || {
-        let newest = "systemctl show kubelet -p SubState; journalctl -u kubelet -o cat | grep ^Error | tail -1";
-        lab.shell("cp1", newest) == "SubState=auto-restart\nError: of user 1500\n"
-    });
-    let seen = lab.kit("cp1", &["inspect"]).says("of user 0");
-    assert!(!seen.stdout.contains("of user 1500"), "{}", seen.stdout);
 }
 
 #[test]

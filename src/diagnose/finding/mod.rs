@@ -342,11 +342,11 @@ fn class(code: Code) -> u8 {
         | Code::Image
         | Code::Mount
         | Code::Port
-        | Code::Exits
         | Code::Unit
         | Code::Etcd => 1,
         Code::CaExpired | Code::CaExpiring | Code::CaUnusable => 2,
-        Code::CaKeyMissing => 4,
+        // Only a log shows why a component exits, and a user can forge a line of the journal.
+        Code::CaKeyMissing | Code::Exits => 4,
         Code::Unwell | Code::NotServed | Code::NotRestarted | Code::Peer => 5,
         Code::FoundExpired | Code::FoundUnreadable | Code::Granted => 6,
         Code::StartLimit

@@ -13,7 +13,6 @@ use crate::host::systemd;
 use crate::node::inventory::Placement;
 use crate::node::live_state::{Live, Obstacle, ObstacleKind};
 use crate::node::location::{Blob, Kind, Observed, Place};
-use crate::node::passwd::AS_USER;
 use crate::node::profile::{Consumer, Profile, RestartKind, Role};
 use crate::node::static_pod::{self, Needs};
 use crate::observe::clients::{Access, with_causes};
@@ -174,7 +173,7 @@ pub(crate) fn of_kubelet(disk: &Disk, profile: &Profile) -> Vec<Obstacle> {
         obstacle(
             "/run",
             text,
-            &format!("delete what fills it as its owner, not as root ({AS_USER})"),
+            "have its owner delete what fills it, or delete it by his id, not by its name: rescue-kit explain RK0025",
         )
     });
     let mount = kubelet::unreadable_mount().map(|what| {
@@ -184,7 +183,7 @@ pub(crate) fn of_kubelet(disk: &Disk, profile: &Profile) -> Vec<Obstacle> {
         obstacle(
             "mounts",
             text,
-            &format!("unmount it (that of a user as that user, not as root; {AS_USER})"),
+            "unmount a stick; leave the mount of a user to that user, or reboot: rescue-kit explain RK0025",
         )
     });
     let groups = kubelet::unwatchable_groups().map(|what| {

@@ -192,7 +192,7 @@ fn added(directory: &Path, name: &str) -> Option<Fault> {
         },
         // macOS leaves hidden files in every directory.
         Some((_, file)) if !matches!(file, "" | ".DS_Store") && !file.starts_with("._") => {
-            "was added to a directory of the kit; unless you put it there, delete it: it could run programs from another place, too"
+            "was added to a directory of the kit"
         },
         _ => return None,
     };
