@@ -228,6 +228,15 @@ fn inert(text: &str, signs: &[char]) -> String {
     present.fold(text.to_owned(), |text, c| text.replace(c, &in_percent(c)))
 }
 
+/// The whole path of a file that any user may have named, as one word that a shell takes literally. A blank could add a flag to a command.
+pub fn path_word(path: &str) -> String {
+    without_blanks(&inert(&inert(path, &OF_PATTERNS), &OF_SHELL))
+}
+
+fn without_blanks(text: &str) -> String {
+    printable(text).replace(|c| c != '\u{fffd}' && may_look_blank(c), "\u{2423}")
+}
+
 /// As [`word`], for one of several values that the operator may give back behind a flag, which splits them at commas.
 pub fn item(text: &str) -> String {
     word(text).replace(',', &in_percent(','))
@@ -247,8 +256,7 @@ pub fn word(text: &str) -> String {
     const LONGEST: usize = 100;
     let shown: String = text.chars().take(LONGEST).collect();
     let rest = if shown.len() < text.len() { "..." } else { "" };
-    let is_blank = |c| c != '\u{fffd}' && may_look_blank(c);
-    printable(&inert(&shown, &OF_SHELL)).replace(is_blank, "\u{2423}") + rest
+    without_blanks(&inert(&shown, &OF_SHELL)) + rest
 }
 
 /// Fonts show some signs and rare letters as a blank, and many that they lack.

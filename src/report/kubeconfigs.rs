@@ -1,7 +1,7 @@
 //! Renders the table of kubeconfigs, 80 columns wide.
 
 use crate::diagnose::listing::kubeconfig::{Answer, Row};
-use crate::pki::name::{printable, word};
+use crate::pki::name::{path_word, printable, word};
 use crate::pki::utc::Utc;
 
 use super::text::{Paint, Tone, column, labelled, state};
@@ -42,6 +42,6 @@ fn line(row: &Row, paint: &dyn Paint) -> String {
         Answer::Yes => Tone::Good,
     };
     let accepted = paint.paint(tone, row.accepted.answer.word());
-    let path = column(&printable(&row.path), 42);
+    let path = column(&path_word(&row.path), 42);
     format!("{path} {state} {expires:<10}  {accepted}\n")
 }

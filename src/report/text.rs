@@ -10,7 +10,7 @@ use crate::diagnose::remedy::Remedy;
 use crate::node::inventory::{Inventory, Node, Scope, WantedName};
 use crate::pki::cert::Cert;
 use crate::pki::digest::Digest;
-use crate::pki::name::{Shown as _, printable, quoted, word};
+use crate::pki::name::{Shown as _, path_word, printable, quoted, word};
 use crate::pki::pem;
 use crate::pki::utc::Utc;
 use crate::plan::diff::{self, CertSummary, Diff};
@@ -422,7 +422,7 @@ pub fn table(rows: &[Row], now: Utc, paint: &dyn Paint) -> String {
         let left = row
             .not_after
             .map_or_else(|| "-".to_owned(), |at| left(at, now));
-        let id = column(&printable(&row.id), 26);
+        let id = column(&path_word(&row.id), 26);
         let signer = row.signer.as_deref().unwrap_or("-");
         text.push_str(&format!(
             "{id} {state} {expires:<10} {left:>10}  {signer}\n"

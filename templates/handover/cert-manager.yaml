@@ -14,7 +14,8 @@
 #
 #   echo '{"CN": "servers", "key": {"algo": "ecdsa", "size": 256}, "ca": {"expiry": "43800h"}}' > ca.json
 #   rescue-kit ca init --template ca.json --out issuer --name issuer
-#   kubectl -n cert-manager create secret tls rescue-kit-issuer --cert issuer/issuer.crt --key issuer/issuer.key
+#   kubectl -n cert-manager create secret tls rescue-kit-issuer --cert issuer/issuer.crt --key issuer/issuer.key \
+#     --kubeconfig /etc/kubernetes/admin.conf
 #
 # Fields: cert-manager/cert-manager, deploy/crds/cert-manager.io_clusterissuers.yaml and cert-manager.io_certificates.yaml.
 ---

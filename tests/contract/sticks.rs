@@ -2333,6 +2333,15 @@ fn the_hint_to_copy_a_folder_copies_few_files_and_no_fifo() {
 }
 
 #[test]
+fn the_name_of_a_users_file_is_one_literal_word_in_tables_and_findings() {
+    let script = r#"mkdir -p root/home/a/.kube; cp root/etc/kubernetes/admin.conf 'root/home/a/.kube/c$(id) -x*'
+        cp "$pki/apiserver.crt" 'root/home/a/.kube/i$(id) -x*.crt'
+        { rk inspect -v --now 2099-01-01T00:00:00Z; rk kubeconfig list; } >said || true
+        [ "$(grep -c '[ic]%24%28id).*-x%2A' said)" -ge 3 ]; [ "$(grep -c '(id\| -x' said)" = 0 ] || { cat said; false; }"#;
+    with_stick("ext4", script);
+}
+
+#[test]
 fn the_digest_of_each_request_is_in_the_json_too() {
     let script = r#"rk csr generate --all --only admin.conf --out new --output json >said
         grep "admin.conf.csr.: *.$(sha256sum <new/admin.conf.csr | cut -c-64)" said"#;

@@ -19,7 +19,7 @@ use crate::node::location::Observed;
 use crate::node::passwd::AS_USER;
 use crate::node::profile::{Profile, Software};
 use crate::node::temporary_access::ActiveGrant;
-use crate::pki::name::{Shown as _, quoted_path};
+use crate::pki::name::{Shown as _, path_word, quoted_path};
 use crate::pki::utc::Utc;
 
 /// A fault or a remarkable fact about the node.
@@ -829,7 +829,8 @@ fn mode_findings(
 /// Reports certificates outside of the profile. The rescue does not renew them.
 fn found_findings(inventory: &Inventory, renew_before: RenewBefore) -> Vec<Finding> {
     let judge = |found: &Found| {
-        let (subject, at) = (found.path.display().to_string(), quoted_path(&found.path));
+        let subject = found.path.display().to_string();
+        let at = path_word(&subject);
         match &found.chain {
             Observed::Unknown(why) => {
                 let (code, hint) = (Code::FoundUnreadable, "check the file");
@@ -871,7 +872,7 @@ fn found_expired(found: &Found, subject: &str, defect: &Defect, now: Utc) -> Opt
     };
     let text = format!(
         "{} {}; the rescue does not touch it",
-        quoted_path(&found.path),
+        path_word(subject),
         defect.text(now)
     );
     Some(finding(Code::FoundExpired, severity, subject, text, hint))

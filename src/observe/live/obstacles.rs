@@ -5,6 +5,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use crate::host::cri::Cri;
+use crate::host::fs::medium;
 use crate::host::fs::rights::FIRST_USER;
 use crate::host::fs::{Disk, Rights};
 use crate::host::kubelet;
@@ -270,8 +271,9 @@ fn manifest_aside(disk: &Disk, manifest: &Path, directories: &[&str]) -> Option<
         matches!(disk.kind(path), Ok(Observed::Present(Kind::File)))
             && matches!(disk.rights_at(path, 0), Ok(Rights::Own))
             && path.as_path() != manifest
-            // Whoever had a stick can add a file to the kit, which root then copies.
+            // Whoever had a stick can add a file to it, and to the kit, which root then copies.
             && matches!(disk.kind(&path.with_file_name("scripts/nodes.sh")), Ok(Observed::Absent))
+            && matches!(medium(path), Ok(None))
             // Kubeadm adds digits to the directory's name.
             && !path.to_string_lossy().starts_with(PREPARED)
     };
