@@ -95,7 +95,10 @@ fn create(context: &Context, to: Option<&Path>, args: &CopyArgs) -> Result<Exit,
             stdout(&kept.sha256.line(&quoted(&printable(&kept.path))));
         }
         for (path, why) in &backup.manifest.left_out {
-            stdout(&format!("left out: {}: {why}\n", printable(path)));
+            stdout(&format!(
+                "left out: {}: {why}\n",
+                printable(&Path::new(path).shown())
+            ));
         }
     }
     Ok(Exit::Done)

@@ -331,7 +331,7 @@ fn too_large(largest: Option<&Path>) -> Ending {
     Ending::refused(largest.map_or_else(
         || "restore a part at a time: --only-path PATH".to_owned(),
         |path| {
-            let path = word(&path.to_string_lossy());
+            let path = word(&path.shown());
             format!("move away each certificate with countless names, and `run` makes a new one; the largest is {path}")
         },
     ))

@@ -9,7 +9,7 @@ use crate::cli::exit::Exit;
 use crate::cli::terminal::stdout;
 use crate::ops::rescue;
 use crate::ops::target::Target;
-use crate::pki::name::printable;
+use crate::pki::name::{Shown as _, printable};
 
 /// Lists the places that `resume` or `rollback` would change.
 pub(super) fn resume_or_roll_back(
@@ -30,7 +30,7 @@ pub(super) fn resume_or_roll_back(
         "would {verb} {count} place(s) of the run {name}, in this order\n"
     ));
     for place in &places {
-        stdout(&format!("  {}\n", printable(&place.to_string())));
+        stdout(&format!("  {}\n", printable(&place.path().shown())));
     }
     stdout("nothing was changed (--check)\n");
     Ok(Exit::Done)

@@ -95,7 +95,8 @@ fn of_etcd(entry: &Value) -> Option<(bool, String)> {
         return None;
     }
     let said = entry["msg"].as_str().unwrap_or_default();
-    let is_fatal = matches!(level, "fatal" | "panic") || said == "server error";
+    let is_fatal = matches!(level, "fatal" | "panic")
+        || matches!(said, "server error" | "failed to verify flags");
     let counts = is_fatal || level == "error" || (level == "warn" && error.is_some());
     // This quotes what any client sent.
     if said.starts_with("rejected connection") {
@@ -137,11 +138,15 @@ fn of_klog(line: &str) -> Option<(bool, String)> {
     if said == "command failed" {
         return Some((true, error));
     }
-    // The kubelet (`pkg/kubelet/kubelet.go`, `initializeRuntimeDependentModules`) and the controller manager
+    // The kubelet (`pkg/kubelet/kubelet.go`; in older releases also `cmd/kubelet/app/server.go`) and the controller manager
     // (`cmd/kube-controller-manager/app/controllermanager.go`) exit after these, too.
     let is_last = [
         "Failed to start cAdvisor",
         "Failed to start ContainerManager",
+        "Failed to listen and serve",
+        "Failed to load kubelet config file",
+        "Failed to parse kubelet flag",
+        "Failed to run kubelet",
         "Error building controllers",
         "Error starting controllers",
     ]
@@ -209,6 +214,15 @@ mod tests {
         assert_eq!(last_error(log).unwrap(), "Post-timeout activity");
         let lost = r#"E1230 10:59:51.2 1 server.go:337] "Leaderelection lost""#;
         assert_eq!(last_words(lost).unwrap(), "Leaderelection lost");
+    }
+
+    #[test]
+    fn etcd_exits_with_a_warning_about_its_flags() {
+        let log = r#"{"level":"warn","msg":"failed to verify flags","error":"no such URL"}"#;
+        assert_eq!(
+            last_words(log).unwrap(),
+            "failed to verify flags: no such URL"
+        );
     }
 
     #[test]

@@ -457,7 +457,7 @@ fn steps(
             };
             return Err(RescueError::Unnamed {
                 path: path.to_path_buf(),
-                why: why(word(&to.to_string_lossy())),
+                why: why(word(&to.shown())),
             });
         }
         // Several paths can lead to one file.

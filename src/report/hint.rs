@@ -7,7 +7,7 @@ use crate::pki::name::printable;
 use crate::report::text::WIDTH;
 
 /// The programs with which the commands in hints begin.
-const PROGRAMS: [&str; 28] = [
+const PROGRAMS: [&str; 27] = [
     "age",
     "cat",
     "chattr",
@@ -28,7 +28,6 @@ const PROGRAMS: [&str; 28] = [
     "ps",
     "rescue-kit",
     "rm",
-    "scp",
     "sed",
     "ss",
     "ssh-keygen",

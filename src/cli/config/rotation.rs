@@ -47,7 +47,7 @@ pub fn successors(
 
 /// Refuses a directory that others can change, or in which all can read a new key.
 fn refuse_open<'a>(dir: &Path, ids: impl Iterator<Item = &'a String>) -> Result<(), Failure> {
-    const HINT: &str = "if another user may have read a key there, undo `trust` where it is done (`rollback`), and make new ones with `begin`; copy the directory only into root's home: scp -rp DIR root@NODE:";
+    const HINT: &str = "if another user may have read a key there, undo `trust` where it is done (`rollback`), and make new ones with `begin`; copy the directory only into root's home, and to a worker only its .crt files";
     // One look only: a user can exchange his directory before a second one.
     if let Some(place) = foreign(dir)? {
         if !dir.is_dir() {
