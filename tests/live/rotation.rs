@@ -538,12 +538,8 @@ fn the_hint_replaces_a_copy_that_a_tenant_froze() {
         .collect();
     let said = words.join(" ");
     let (_, hint) = said.rsplit_once("that copy again: ").unwrap();
-    let (hint, _) = hint.split_once(" note: without a kubeconfig").unwrap();
     for command in hint.split(", then: ") {
-        lab.shell(
-            "cp1",
-            &format!("KUBECONFIG=/etc/kubernetes/admin.conf {command}"),
-        );
+        lab.shell("cp1", &format!("KUBECONFIG=/dev/null {command}"));
     }
     assert_forgotten(&lab, &["cp1"], &new);
 }
