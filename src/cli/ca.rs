@@ -304,11 +304,8 @@ fn rotate_authorities(context: &Context, phase: Phase, args: &RotateArgs) -> Res
         )?),
         None => none(chosen(&args.ids, target.profile.authority.keys())),
     };
-    let is_worker = [Role::ApiServer, Role::Etcd]
-        .map(|role| target.profile.with_role(role))
-        .iter()
-        .all(Option::is_none)
-        && target.profile.with_role(Role::Kubelet).is_some();
+    let has = |role| target.profile.with_role(role).is_some();
+    let is_worker = has(Role::Kubelet) && !has(Role::ApiServer) && !has(Role::Etcd);
     if is_worker && successors.values().flatten().any(|new| new.key.is_some()) {
         warning(
             "this worker needs only the .crt files, but got the key of a new CA, too: whoever is root here can sign with it",

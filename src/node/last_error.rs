@@ -10,11 +10,11 @@ const MAX_TEXT: usize = 300;
 /// Reads three kinds of lines, which may have the prefix that the container runtime adds: those of klog
 /// (`E1217 11:41:33.123456 1 run.go:72] "command failed" err="..."`), etcd's JSON, and `Error: ...` or `panic: ...`.
 pub fn last_error(log: &str) -> Option<String> {
-    last_words(log).or_else(|| last_with(log, false))
+    fatal_error(log).or_else(|| last_with(log, false))
 }
 
 /// The error with which a process exited. No other one explains an exit: those of a server quote what any client sent.
-pub fn last_words(log: &str) -> Option<String> {
+pub fn fatal_error(log: &str) -> Option<String> {
     // The controller manager and the scheduler log this as an ordinary error, also after one that made them give up their lease.
     let is_lost = |text: &String| text.to_lowercase().starts_with("leaderelection lost");
     last_with(log, true).or_else(|| last_with(log, false).filter(is_lost))
@@ -210,17 +210,17 @@ mod tests {
     #[test]
     fn the_path_of_a_request_does_not_explain_why_a_server_has_ended() {
         let log = r#"E1230 11:21:50.1 1 timeout.go:140] "Post-timeout activity" method="GET" path="/etcd.yaml: unknown flag: --listen-peer-urls""#;
-        assert_eq!(last_words(log), None);
+        assert_eq!(fatal_error(log), None);
         assert_eq!(last_error(log).unwrap(), "Post-timeout activity");
         let lost = r#"E1230 10:59:51.2 1 server.go:337] "Leaderelection lost""#;
-        assert_eq!(last_words(lost).unwrap(), "Leaderelection lost");
+        assert_eq!(fatal_error(lost).unwrap(), "Leaderelection lost");
     }
 
     #[test]
     fn etcd_exits_with_a_warning_about_its_flags() {
         let log = r#"{"level":"warn","msg":"failed to verify flags","error":"no such URL"}"#;
         assert_eq!(
-            last_words(log).unwrap(),
+            fatal_error(log).unwrap(),
             "failed to verify flags: no such URL"
         );
     }

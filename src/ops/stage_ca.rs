@@ -111,7 +111,7 @@ pub fn stage(target: &Target, out: &Path, trusted: Trusted) -> Result<Staged, Ca
         }
         let checked = check(authority, inventory.at, (cert, key))?;
         is_forced |= !checked.is_successor;
-        unknown.extend(checked.is_unknown.then(|| cert.clone()));
+        unknown.extend(checked.needs_digest.then(|| cert.clone()));
         files.push(checked.made);
     }
     // Another user may have made the directory meanwhile.
@@ -289,7 +289,7 @@ struct Checked {
     /// Whether the old CA vouches for it. Without that, the server has to be told to take it.
     is_successor: bool,
     /// Whether the file is no renewal that this command made.
-    is_unknown: bool,
+    needs_digest: bool,
 }
 
 /// Checks a new CA as the server does, and describes it.
@@ -339,11 +339,11 @@ fn check(
     // A longer one could hold another fingerprint.
     let subject = |cert: &Cert| format!("{:.60}", cert.subject.to_string());
     let mut what = vec![format!("{} until {}", subject(new), new.not_after.date())];
-    let is_unknown = |cert: &Cert| old.iter().all(|own| own.spki != cert.spki);
-    what.extend(is_unknown(new).then(|| format!("has another key ({})", new.sha256())));
+    let has_other_key = |cert: &Cert| old.iter().all(|own| own.spki != cert.spki);
+    what.extend(has_other_key(new).then(|| format!("has another key ({})", new.sha256())));
     let added = others.iter().filter(|cert| !old.contains(cert));
     what.extend(added.map(|cert| format!("also trusts {} ({})", subject(cert), cert.sha256())));
-    let is_earlier = !is_unknown(new) && !is_later(new, &old[0]);
+    let is_earlier = !has_other_key(new) && !is_later(new, &old[0]);
     what.extend(is_earlier.then(|| "ends no later than the present CA".to_owned()));
     if !is_successor {
         what.push("the present CA does not vouch for it, so it needs --force".to_owned());
@@ -356,7 +356,7 @@ fn check(
     Ok(Checked {
         made,
         is_successor,
-        is_unknown: is_earlier || !is_own_renewal(&all, old),
+        needs_digest: is_earlier || !is_own_renewal(&all, old),
     })
 }
 

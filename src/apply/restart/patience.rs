@@ -8,7 +8,7 @@ use crate::apply::restart::{ANSWER, GateError, ProcessController};
 use crate::host::cri::ContainerState;
 use crate::host::process_log;
 use crate::host::systemd;
-use crate::node::last_error::last_words;
+use crate::node::last_error::fatal_error;
 use crate::node::profile::{Consumer, RestartKind, Role};
 use crate::observe::live::{obstacles, processes, proof};
 
@@ -178,6 +178,6 @@ impl ProcessController<'_> {
         };
         // A process that was killed, for example because it needed too much memory, logs nothing.
         let silent = || format!("exits with status {status} and logs no fatal error");
-        Some((exits, last_words(&log).unwrap_or_else(silent)))
+        Some((exits, fatal_error(&log).unwrap_or_else(silent)))
     }
 }

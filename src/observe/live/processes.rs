@@ -13,7 +13,7 @@ use crate::host::process_log;
 use crate::host::systemd::{self, Unit};
 use crate::node::facts::{Facts, UNANSWERED};
 use crate::node::inventory::CredentialState;
-use crate::node::last_error::{last_error_about, last_words};
+use crate::node::last_error::{fatal_error, last_error_about};
 use crate::node::live_state::{Identity, Obstacle, ObstacleKind, Other, Running};
 use crate::node::location::{Blob, Observed, Place};
 use crate::node::profile::{Consumer, RestartKind};
@@ -107,7 +107,7 @@ fn shown(name: &str, facts: &Facts, obstacles: &mut Vec<Obstacle>) -> Result<Uni
 
 fn of_unit(name: &str, unit: &Unit) -> (Observed<Identity>, String) {
     let state = match unit.active.as_str() {
-        "activating" | "failed" => with_last_words(state_of(unit), &process_log::of_unit(name)),
+        "activating" | "failed" => with_fatal_error(state_of(unit), &process_log::of_unit(name)),
         _ => state_of(unit),
     };
     (
@@ -209,7 +209,7 @@ fn of_pod(
         newest.attempt
     );
     let log = process_log::of_file(Path::new(&log));
-    (Observed::Absent, with_last_words(state, &log))
+    (Observed::Absent, with_fatal_error(state, &log))
 }
 
 /// The last error in a component's log, if possible one about the API server that its kubeconfig names.
@@ -257,9 +257,9 @@ fn details(access: &Access, name: &str, count: usize) -> Vec<ContainerDetail> {
     std::iter::from_fn(next).take(count).collect()
 }
 
-/// The state of a process that ended, and the last error in its log.
-fn with_last_words(state: String, log: &str) -> String {
-    match last_words(log) {
+/// The state of a process that ended, and the error with which it exited.
+fn with_fatal_error(state: String, log: &str) -> String {
+    match fatal_error(log) {
         Some(error) => format!("{state}: {error}"),
         None => state,
     }
